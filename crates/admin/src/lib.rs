@@ -7,6 +7,8 @@ pub mod audit;
 
 pub mod authority;
 
+pub mod backup;
+
 pub mod cloud;
 
 mod context;

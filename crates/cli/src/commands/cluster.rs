@@ -68,7 +68,7 @@ pub(crate) async fn run(command: ClusterCommand, session: &Session) -> Result<()
         ClusterCommand::Plan(args) => plan::run(args, session).await,
         ClusterCommand::Move(args) => members::move_nodes(&args, session).await,
         ClusterCommand::Reload { nodes } => reload::run(&nodes, session).await,
-        ClusterCommand::Backup(args) => take::run(&args, session).await,
+        ClusterCommand::Backup(args) => take::run(args, session).await,
         ClusterCommand::Drill(args) => drill::run(&args, session).await,
         ClusterCommand::CorrectTime => correct_time(session).await,
         ClusterCommand::Level { raise: false } => level(session).await,

@@ -22,7 +22,7 @@ pub(crate) enum BackupCommand {
 
 pub(crate) async fn run(command: BackupCommand, session: &Session) -> Result<(), CliError> {
     match command {
-        BackupCommand::Take(args) => take::run(&args, session).await,
+        BackupCommand::Take(args) => take::run(args, session).await,
         BackupCommand::Read(command) => backup::run(&command, session).await,
         BackupCommand::Drill(args) => drill::run(&args, session).await,
         BackupCommand::Restore(args) => restore::run(*args, session).await,

@@ -4,7 +4,6 @@ mod attend;
 mod census;
 mod ceremony;
 mod confirm;
-mod custodian;
 mod handover;
 pub(super) mod hsm_keks;
 mod identity;
@@ -24,11 +23,9 @@ mod signatures;
 mod unseal;
 mod verifier_key;
 
-pub(super) use custodian::Custodian;
 pub(super) use identity::{LockArgs, own_identity};
 pub(super) use nodes::status_json;
 pub(super) use signatures::NOT_REQUIRED;
-pub(super) use unseal::round as unseal_round;
 
 use crate::error::CliError;
 use crate::session::Session;

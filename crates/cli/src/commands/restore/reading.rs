@@ -1,9 +1,13 @@
 //! [`Reading`]: the backup to restore with its later records, as the first new node will read them.
 
 use super::RestoreArgs;
-use crate::commands::backup::identity::Opener;
 use crate::error::CliError;
+<<<<<<< HEAD
 use conclave_backup::{Replay, Report, Selection, Trust, Verified, Wanted, read_checkpoint};
+=======
+use conclave_admin::backup::identity::Opener;
+use conclave_backup::{Replay, Report, Source, Trust, Verified, find_mistake, read_checkpoint};
+>>>>>>> 212307cf (admin: take the backup job, the check of a backup and the drill)
 use conclave_core::members::Member;
 use conclave_core::{NodeId, TimeMs};
 use conclave_env::Clock as _;

@@ -1,12 +1,12 @@
 //! [`Job`]: what a backup schedule tells the cluster about itself, and whether it has the turn (docs/adr/0073).
 
-use super::take::TakeArgs;
-use crate::error::CliError;
+use super::host::Host;
+use super::options::Options;
+use crate::error::Error;
 use crate::limits::{BACKUP_JOB_BEAT_MAX, BACKUP_JOB_BEATS_PER_LEASE, REPOSITORY_SILENCE_MAX};
-use conclave_backup::{Survey, machine_name};
+use conclave_backup::Survey;
 use conclave_client::{Client, ClientError, v1};
-use conclave_env::Entropy as _;
-use conclave_env::os::OsEntropy;
+use conclave_env::Entropy;
 use conclave_proto::Reason;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -42,22 +42,22 @@ struct Condition {
 }
 
 impl Job {
-    pub(super) fn new(args: &TakeArgs) -> Self {
-        let beat = args.pause().min(BACKUP_JOB_BEAT_MAX);
+    pub(super) fn new(options: &Options, machine: String, entropy: &dyn Entropy) -> Self {
+        let beat = options.pause().min(BACKUP_JOB_BEAT_MAX);
         let mut job_id = vec![0; 16];
-        OsEntropy::new().fill(&mut job_id);
-        let ms = |it: Duration| u64::try_from(it.as_millis()).unwrap_or(u64::MAX);
+        entropy.fill(&mut job_id);
+        let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let fixed = v1::ReportBackupJobRequest {
             job_id,
-            machine: machine_name(),
-            place: args.to.clone().unwrap_or_default(),
-            takes_turns: args.take_turns,
-            erases_after_ms: args.erase_after.map(ms),
+            machine,
+            place: options.to.clone().unwrap_or_default(),
+            takes_turns: options.take_turns,
+            erases_after_ms: options.erase_after.map(ms),
             lease_ms: ms(beat * BACKUP_JOB_BEATS_PER_LEASE),
             ..Default::default()
         };
         let now = Mutex::new(Condition {
-            is_beside_node: args.beside_node,
+            is_beside_node: options.beside_node,
             ..Condition::default()
         });
         Self { beat, fixed, now }
@@ -65,23 +65,23 @@ impl Job {
 
     pub(super) fn may_work(&self) -> bool {
         let until = self.now.lock().turn_until;
-        !self.fixed.takes_turns || until.is_some_and(|it| Instant::now() < it)
+        !self.fixed.takes_turns || until.is_some_and(|until| Instant::now() < until)
     }
 
-    /// A cluster that does not answer, or that rotates its root key, has its own warnings.
-    pub(super) fn note(&self, task: Task, ended: Result<(), &CliError>) {
+    /// Notes how a task has ended. A cluster that does not answer, or that rotates its root key, has its own warnings.
+    pub(super) fn note(&self, task: Task, ended: Result<(), &Error>) {
         let problems = &mut self.now.lock().problems;
         match ended {
             Ok(()) => drop(problems.remove(&task)),
-            Err(CliError::Client(error)) if is_passing(error) => {}
+            Err(Error::Client(error)) if is_passing(error) => {}
             Err(error) => drop(problems.insert(task, error.to_string().replace('\n', " "))),
         }
     }
 
     pub(super) fn survey(
         &self,
-        look: impl FnOnce() -> Result<Survey, CliError>,
-    ) -> Result<Survey, CliError> {
+        look: impl FnOnce() -> Result<Survey, Error>,
+    ) -> Result<Survey, Error> {
         let (may_work, begun) = (self.may_work(), Instant::now());
         self.now.lock().surveying_since.get_or_insert(begun);
         let found = tokio::task::block_in_place(look);
@@ -91,20 +91,17 @@ impl Job {
         let found = found?;
         // The job with the turn has stored a backup, and reports from now on.
         let earlier = now.survey.replace(found.clone());
-        if !may_work && earlier.is_some_and(|it| it.newest != found.newest) {
+        if !may_work && earlier.is_some_and(|earlier| earlier.newest != found.newest) {
             now.problems.clear();
         }
         Ok(found)
     }
 
-    /// A machine that can listen at a member's address is that member's machine.
-    pub(super) async fn look_for_node(&self, client: &Client) {
+    /// Notes whether this machine has the address of a member.
+    pub(super) async fn look_for_node(&self, client: &Client, machine: &dyn Host) {
         for node in crate::fleet::discover(client).await {
             let host = node.address.rsplit_once(':').map_or("", |(host, _)| host);
-            if tokio::net::UdpSocket::bind(format!("{host}:0"))
-                .await
-                .is_ok()
-            {
+            if machine.has_address(host).await {
                 self.now.lock().is_beside_node = true;
             }
         }
@@ -133,7 +130,7 @@ impl Job {
             (request.failing, request.problem) = (*task <= Task::Store, problem.clone());
         }
         let since = now.surveying_since;
-        if since.is_some_and(|it| it.elapsed() > REPOSITORY_SILENCE_MAX) {
+        if since.is_some_and(|since| since.elapsed() > REPOSITORY_SILENCE_MAX) {
             (request.failing, request.problem) =
                 (true, format!("{} does not answer", request.place));
         }
