@@ -2,24 +2,15 @@
 //! the cluster decides the next step, so this can be repeated at any time.
 
 use super::RestoreArgs;
-<<<<<<< HEAD
-use crate::commands::custody::sender::Sender;
-use crate::commands::custody::{Custodian, unseal_round};
-=======
-use crate::commands::authority::Admitter;
->>>>>>> 212307cf (admin: take the backup job, the check of a backup and the drill)
 use crate::error::CliError;
 use crate::limits::STATUS_MAX;
 use crate::session::Session;
 use crate::show;
 use conclave_admin::Profile as _;
-<<<<<<< HEAD
 use conclave_admin::authority::Admitter;
-=======
 use conclave_admin::custody::Custodian;
 use conclave_admin::custody::sender::Sender;
 use conclave_admin::custody::unseal::round as unseal_round;
->>>>>>> 212307cf (admin: take the backup job, the check of a backup and the drill)
 use conclave_client::{Client, ClientConfig, ClientError, v1};
 use conclave_core::TimeMs;
 use conclave_env::RemoteIdentity;

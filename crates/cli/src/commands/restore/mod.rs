@@ -82,21 +82,16 @@ pub(crate) async fn run(args: RestoreArgs, session: &Session) -> Result<(), CliE
         if !args.again && ledger.as_ref().is_some_and(|it| it.restoring.is_some()) {
             let note = "going on with the restore that is planned. To plan another, add --again";
             session.output.note(note);
-<<<<<<< HEAD
-            let (_, custodian) = args.opening.share.open_if_any(session).await?;
-            (
-                args.authority.directory().open(session.context()).await?,
-                custodian,
-            )
-=======
             let (_, custodian) = args
                 .opening
                 .share
                 .options()
                 .open_if_any(session.context())
                 .await?;
-            (args.authority.open().await?, custodian)
->>>>>>> 212307cf (admin: take the backup job, the check of a backup and the drill)
+            (
+                args.authority.directory().open(session.context()).await?,
+                custodian,
+            )
         } else {
             let opener = args.opening.open(&args.from, session).await?;
             let planned = Box::pin(plan::plan(&args, (&opener, ledger), session)).await?;

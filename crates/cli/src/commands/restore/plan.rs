@@ -2,24 +2,15 @@
 
 use super::RestoreArgs;
 use super::reading::Reading;
-<<<<<<< HEAD
-use crate::commands::backup::identity::Opener;
-=======
-use crate::commands::authority::{node_terms, secret};
-use crate::commands::plan::{check_backup_place, check_members, describe_hsm};
->>>>>>> 212307cf (admin: take the backup job, the check of a backup and the drill)
 use crate::error::CliError;
 use crate::limits::DISCOVERY_MAX;
 use crate::session::Session;
 use crate::{output, show, terminal};
 use conclave_admin::Profile as _;
-<<<<<<< HEAD
+use conclave_admin::backup::identity::Opener;
 use conclave_admin::plan::{
     absolute, check_members, check_repository, describe_hsm, describe_nodes, hand_out, members_at,
 };
-=======
-use conclave_admin::backup::identity::Opener;
->>>>>>> 212307cf (admin: take the backup job, the check of a backup and the drill)
 use conclave_client::v1;
 use conclave_core::{ClusterId, Level, PrincipalName};
 use conclave_env::os::OsEntropy;

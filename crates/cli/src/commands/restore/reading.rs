@@ -2,12 +2,8 @@
 
 use super::RestoreArgs;
 use crate::error::CliError;
-<<<<<<< HEAD
-use conclave_backup::{Replay, Report, Selection, Trust, Verified, Wanted, read_checkpoint};
-=======
 use conclave_admin::backup::identity::Opener;
-use conclave_backup::{Replay, Report, Source, Trust, Verified, find_mistake, read_checkpoint};
->>>>>>> 212307cf (admin: take the backup job, the check of a backup and the drill)
+use conclave_backup::{Replay, Report, Selection, Trust, Verified, Wanted, read_checkpoint};
 use conclave_core::members::Member;
 use conclave_core::{NodeId, TimeMs};
 use conclave_env::Clock as _;
