@@ -76,9 +76,12 @@ test("a reason leads to its row", async () => {
 
 test("the navigation leads to a page, and marks it", async () => {
   await page.goto(`${site}index.html`);
-  const sidebar = page.locator("#mdbook-sidebar");
-  for (const name of ["Operate", "Set up", "Install"]) await sidebar.getByRole("link", { name, exact: true }).click();
-  await page.waitForURL(`${site}operate/install.html`);
+  // Once a page has loaded, the navigation also has its headings, and one of them is "Set up".
+  const chapters = page.locator("#mdbook-sidebar a:not(.header-in-summary)");
+  for (const [name, path] of [["Operate", "contents-operate"], ["Set up", "contents-set-up"], ["Install", "operate/install"]]) {
+    await chapters.and(page.getByRole("link", { name, exact: true })).click();
+    await page.waitForURL(`${site}${path}.html`);
+  }
   assert.equal(await page.innerText("#mdbook-sidebar .active"), "Install");
 });
 
