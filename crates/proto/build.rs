@@ -1,5 +1,9 @@
 //! Generates the messages and services of `/proto`, and what else its descriptors say: which fields `Debug` hides and
-//! `Zeroize` wipes (those with the option `debug_redact`), which requests have an id, which methods there are, and what a session carries.
+//! `Zeroize` wipes (those with the option `debug_redact`), which requests have an id, which methods there are, what a session
+//! carries, and the route of each call.
+
+#[path = "build/routes.rs"]
+mod routes;
 
 use heck::{ToShoutySnakeCase as _, ToSnakeCase as _, ToUpperCamelCase as _};
 use protox::Compiler;
@@ -29,6 +33,11 @@ const FILES: [&str; 14] = [
     "conclave/store/v1/audit.proto",
 ];
 const API: &str = "conclave.v1";
+/// They only describe options, so no code needs their messages.
+const OPTION_FILES: [&str; 2] = [
+    "conclave/v1/route.proto",
+    "google/protobuf/descriptor.proto",
+];
 
 fn main() -> Result<(), Box<dyn Error>> {
     let root = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?).join("../../proto");
@@ -43,11 +52,23 @@ fn main() -> Result<(), Box<dyn Error>> {
         out.join("descriptors.bin"),
         compiler.encode_file_descriptor_set(),
     )?;
-    let files = pool.files().filter(|it| it.package_name() == API);
+    let calls = routes::calls(&pool)?;
+    fs::write(out.join("routes.rs"), routes::routed(&calls)?)?;
+    let files = pool.files();
+    let files =
+        files.filter(|file| file.package_name() == API && !OPTION_FILES.contains(&file.name()));
     let wiping: String = files.map(|it| wipe(it.messages(), "v1")).collect();
     let lists = [
         list("for_each_request", &requests(&pool)),
-        list("for_each_key_call", &key_calls(&pool)),
+        routes::by_service(&pool, &calls),
+        list(
+            "for_each_forwarded_call",
+            &routes::forwarded(&calls).collect(),
+        ),
+        list(
+            "for_each_client_method",
+            &routes::client_methods(&calls).collect(),
+        ),
         list("for_each_use", &uses(&pool)),
         list(
             "for_each_service",
@@ -60,7 +81,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     let builder = tonic_prost_build::configure()
         .bytes(".conclave.peer.v1")
         .btree_map(".");
-    hide(builder, &pool).compile_fds(compiler.file_descriptor_set())?;
+    let mut set = compiler.file_descriptor_set();
+    set.file.retain(|file| !OPTION_FILES.contains(&file.name()));
+    hide(builder, &pool).compile_fds(set)?;
     println!("cargo:rerun-if-changed={}", root.display());
     Ok(())
 }
@@ -177,29 +200,18 @@ fn unary_methods(service: &ServiceDescriptor) -> String {
     format!("pub mod {module} {{ use crate::{{grpc::Method, v1}}; {constants} }}\n")
 }
 
-/// `JoinRequest: request_id;`, or `GetKeyRequest: ;` for a request without an id.
+/// `UpdateKeyRequest: [request_id] [expected_revision];`, or `GetKeyRequest: [] [];` for a request without these fields.
 fn requests(pool: &DescriptorPool) -> BTreeSet<String> {
     let mut rows = BTreeSet::new();
     for service in api(pool) {
         for call in service.methods().filter(|it| !it.is_client_streaming()) {
             let request = call.input();
-            let id = request.get_field_by_name("request_id");
-            let id = id.map_or("", |_| "request_id");
-            rows.insert(format!("{}: {id};", request.name()));
+            let [id, revision] = ["request_id", "expected_revision"]
+                .map(|name| request.get_field_by_name(name).map_or("", |_| name));
+            rows.insert(format!("{}: [{id}] [{revision}];", request.name()));
         }
     }
     rows
-}
-
-/// `get_key(GetKeyRequest) -> Key;`
-fn key_calls(pool: &DescriptorPool) -> BTreeSet<String> {
-    let service = pool.get_service_by_name("conclave.v1.KeyService");
-    let service = service.expect("the API has it");
-    let rows = service.methods().map(|it| {
-        let (call, request, answer) = (it.name().to_snake_case(), it.input(), it.output());
-        format!("{call}({}) -> {};", request.name(), answer.name())
-    });
-    rows.collect()
 }
 
 /// `sign: Sign(SignRequest) -> SignResponse;`

@@ -52,9 +52,11 @@ def generate(proto: Path, out: Path) -> None:
     if protoc.main(["protoc", "--include_source_info", *outputs, *inputs]) != 0:
         raise RuntimeError("protoc failed")
     described = FileDescriptorSet.FromString((out / "set").read_bytes()).file
+    # No call has the messages of this file.
+    with_messages = [file for file in described if file.name != "conclave/v1/route.proto"]
     (out / "conclave/store/__init__.py").touch()
     (out / "conclave/store/v1/__init__.py").touch()
-    (out / "conclave/v1/__init__.py").write_text(exports(list(described)), "utf-8")
+    (out / "conclave/v1/__init__.py").write_text(exports(with_messages), "utf-8")
     (out / "conclave/_aio").mkdir()
     (out / "conclave/_aio/services.py").write_text(SERVICES_HEAD + "".join(map(services, described)), "utf-8")
 

@@ -16,6 +16,7 @@ pub mod grpc;
 pub mod inventory;
 pub mod jose;
 mod presented;
+pub mod route;
 #[cfg(test)]
 mod tests;
 pub mod text;
@@ -45,9 +46,8 @@ pub mod methods {
     include!(concat!(env!("OUT_DIR"), "/methods.rs"));
 }
 
-// `Zeroize` for the messages of `v1`, which wipes the fields with the option `debug_redact`, and four lists:
-// `for_each_request!(m)`, `for_each_key_call!(m)`, `for_each_use!(m)` and `for_each_service!(m)` call the macro `m` with all
-// requests, with the calls of `KeyService`, with what a session carries, and with the methods of each service.
+// `Zeroize` for the messages of `v1`, which wipes the fields with the option `debug_redact`, and the macros `for_each_…!(m)`. Each
+// calls the macro `m` with a table, whose rows `build.rs` and `build/routes.rs` describe.
 include!(concat!(env!("OUT_DIR"), "/derived.rs"));
 
 impl Zeroize for peer::v1::ForwardReply {

@@ -12,6 +12,8 @@ use std::collections::BTreeMap;
 
 /// Packages whose messages callers see.
 const PACKAGES: [&str; 2] = ["conclave.v1", "conclave.store.v1"];
+/// No call has its messages.
+const OPTIONS_FILE: &str = "conclave/v1/route.proto";
 // Field numbers that lead to the things in a file (google/protobuf/descriptor.proto).
 const MESSAGES: i32 = 4;
 const ENUMS: i32 = 5;
@@ -94,7 +96,7 @@ impl Api {
         for file in set
             .file
             .iter()
-            .filter(|it| PACKAGES.contains(&it.package()))
+            .filter(|file| PACKAGES.contains(&file.package()) && file.name() != OPTIONS_FILE)
         {
             let comments = Comments::of(file);
             for (place, it) in (0..).zip(&file.service) {

@@ -1,6 +1,5 @@
-//! `AuditService`.
+//! The stream of `AuditService`.
 
-use super::unary;
 use crate::client::Client;
 use crate::error::{CallFailure, ClientError};
 use crate::limits::limited;
@@ -8,17 +7,6 @@ use crate::retry::{Verdict, judge, pause};
 use crate::v1;
 use crate::v1::audit_service_client::AuditServiceClient;
 use tonic::Streaming;
-
-unary! { audit:
-    /// One page of records.
-    list_audit = LIST(ListAuditRequest) -> ListAuditResponse;
-    /// The size and the root of the log.
-    audit_root = ROOT(AuditRootRequest) -> AuditRoot;
-    /// Records, with proofs that they are in the log (see [`crate::proof`]).
-    prove_records = PROVE_RECORDS(ProveRecordsRequest) -> RecordProofs;
-    /// Forgets the personal data of records. Nobody can undo this.
-    forget_personal_data = FORGET_PERSONAL_DATA(ForgetPersonalDataRequest) -> ForgetPersonalDataResponse;
-}
 
 impl Client {
     /// Records from `start` on, and then each new record. Without `start`, only new records.

@@ -1,22 +1,6 @@
-//! `CloudService`.
+//! Reads all pages of the lists of `CloudService`.
 
-use super::unary;
 use crate::{Client, ClientError, v1};
-
-unary! { cloud:
-    /// Adds a target in a cloud, or changes whom a target trusts.
-    add_cloud_target = ADD_CLOUD_TARGET(AddCloudTargetRequest) -> AddCloudTargetResponse;
-    /// Forgets a target. Changes nothing in the cloud.
-    remove_cloud_target = REMOVE_CLOUD_TARGET(RemoveCloudTargetRequest) -> RemoveCloudTargetResponse;
-    /// One page of the targets that the caller may see.
-    list_cloud_targets = LIST_CLOUD_TARGETS(ListCloudTargetsRequest) -> ListCloudTargetsResponse;
-    /// One page of the keys at a target.
-    list_cloud_keys = LIST_CLOUD_KEYS(ListCloudKeysRequest) -> ListCloudKeysResponse;
-    /// Orders the bridge to bring the copy of a key into a state.
-    order_copy = ORDER_COPY(OrderCopyRequest) -> OrderCopyResponse;
-    /// For the bridge: says what it has seen at a target.
-    report_cloud = REPORT_CLOUD(ReportCloudRequest) -> ReportCloudResponse;
-}
 
 impl Client {
     /// All targets that the caller may see, or those of one keyring if it is not empty.

@@ -1,43 +1,32 @@
-//! The calls of the public API, a file per service.
+//! The calls of the public API. A plain call gets its method, its documentation and its route from `/proto`.
 
-mod access;
 mod audit;
-mod certificates;
 mod cloud;
 mod cluster;
-mod custody;
-mod keys;
-mod regions;
 mod uses;
 
 pub use audit::AuditTail;
 pub use cluster::BackupStream;
 pub use uses::{DataKey, DataKeyPair, Decrypted, SharedSecret};
 
-/// Writes a method for each unary call of one service. After `=>` comes the function of `Route` for the call, and the field that it reads.
-macro_rules! unary {
-    ($service:ident: $(
-        $(#[$doc:meta])* $method:ident = $rpc:ident($request:ident) -> $answer:ident $(, $client:ident)?
-            $(=> $route:ident($($field:ident)?))?;
-    )+) => {
-        impl $crate::Client {
+use crate::client::Call;
+use crate::client::route::Route;
+use crate::{Client, ClientError, v1};
+use conclave_proto::methods;
+
+macro_rules! plain_calls {
+    ($(#[$doc:meta] $method:ident = $service:ident::$rpc:ident($Request:ident) -> $Answer:ident $(, $client:ident)?;)+) => {
+        #[allow(clippy::doc_markdown, reason = "the comments are those of the .proto files")]
+        impl Client {
             $(
-                $(#[$doc])*
+                #[$doc]
                 ///
                 /// # Errors
-                /// [`ClientError::Call`](crate::ClientError::Call) if the cluster refuses, or no
-                /// node answers in time.
-                pub async fn $method(
-                    &self,
-                    request: $crate::v1::$request,
-                ) -> Result<$crate::v1::$answer, $crate::ClientError> {
+                /// [`ClientError::Call`] if the cluster refuses, or no node answers in time.
+                pub async fn $method(&self, request: v1::$Request) -> Result<v1::$Answer, ClientError> {
                     // Each crate compiles the futures that it awaits. Behind a box, this one compiles only here.
-                    fn send(
-                        client: &$crate::Client,
-                        request: $crate::v1::$request,
-                    ) -> $crate::client::Call<'_, $crate::v1::$answer> {
-                        let route = None$(.or($crate::client::route::Route::$route($(&request.$field)?)))?;
-                        client.call_by(route, conclave_proto::methods::$service::$rpc, request)
+                    fn send(client: &Client, request: v1::$Request) -> Call<'_, v1::$Answer> {
+                        client.call_by(Route::of(&request), methods::$service::$rpc, request)
                     }
                     let client = self;
                     $(let client = &client.$client();)?
@@ -48,4 +37,4 @@ macro_rules! unary {
     };
 }
 
-pub(crate) use unary;
+conclave_proto::for_each_client_method!(plain_calls);

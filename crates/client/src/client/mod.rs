@@ -130,7 +130,8 @@ impl Client {
         }
     }
 
-    /// A client that calls only one node, `host:port`.
+    /// A client that calls only one node, `host:port`. Use it for calls that concern the node that answers: its status, its seal and its
+    /// certificates.
     ///
     /// # Errors
     /// [`ClientError::Endpoint`] if that is not an address.

@@ -70,19 +70,6 @@ impl Client {
     }
 }
 
-impl AnyUse {
-    /// Only home serves these uses, and two homes must not register one data key.
-    #[expect(clippy::wildcard_enum_match_arm, reason = "regions serve all others")]
-    fn route(&self) -> Option<Route> {
-        match &self.0 {
-            use_request::Use::GenerateDataKey(it) if it.register => Route::change(&it.key),
-            use_request::Use::RegisterDataKey(it) => Route::change(&it.key),
-            use_request::Use::ExportKey(it) => Route::change(&it.key),
-            _ => None,
-        }
-    }
-}
-
 macro_rules! uses {
     ($($rpc:ident: $Kind:ident($Request:ident) -> $Answer:ident;)+) => {
         $(impl Use for v1::$Request {
@@ -101,6 +88,12 @@ macro_rules! uses {
         })+
 
         impl AnyUse {
+            fn route(&self) -> Option<Route> {
+                match &self.0 {
+                    $(use_request::Use::$Kind(request) => Route::of(request),)+
+                }
+            }
+
             fn bytes(&self) -> usize {
                 match &self.0 {
                     $(use_request::Use::$Kind(request) => request.encoded_len(),)+

@@ -121,8 +121,8 @@ macro_rules! service {
 }
 
 macro_rules! key_calls {
-    ($($rows:tt)+) => {
-        service! { KeyService { $($rows)+ } }
+    ($service:tt [$($here:tt)+] [$($forwarded:tt)+]) => {
+        service! { KeyService { $($here)+ $($forwarded)+ } }
     };
 }
 
@@ -140,5 +140,5 @@ macro_rules! uses {
     };
 }
 
-conclave_proto::for_each_key_call!(key_calls);
+conclave_proto::for_each_call!(key, key_calls);
 conclave_proto::for_each_use!(uses);

@@ -1,7 +1,7 @@
 //! A region passes a caller's change on to home, and answers when its own copy has the change (docs/adr/0081).
 
 use super::convert;
-use super::forwardable::{Forwardable, Subject};
+use super::forwardable::Subject;
 use crate::callers::Caller;
 use crate::context::{HomeLine, NodeContext, until};
 use crate::error::{Relayed, ServiceError};
@@ -12,7 +12,7 @@ use conclave_core::rules::Vouched;
 use conclave_core::{ClusterId, KeyId, Later, Reason, Revision, State};
 use conclave_proto::peer::v1::forward_service_client::ForwardServiceClient;
 use conclave_proto::peer::v1::{ForwardReply, RenewRequest};
-use conclave_proto::v1 as wire;
+use conclave_proto::{ApiRequest, v1 as wire};
 use conclave_raft::Replica;
 use futures::FutureExt as _;
 use prost::Message;
@@ -34,13 +34,14 @@ impl NodeContext {
         here: impl Fn(Q) -> F + Send + Sync,
     ) -> Result<A, ServiceError>
     where
-        Q: Forwardable,
+        Q: ApiRequest,
         A: Message + Default + 'static,
         F: Future<Output = Result<A, ServiceError>> + Send,
     {
         let has_home = |it: &Replica| it.with_state(|state| state.regions().home().is_some());
         let replica = self.replica.any().filter(has_home);
-        let Some((replica, subject)) = replica.and_then(|it| Some((it, asked.subject()?))) else {
+        let Some((replica, subject)) = replica.and_then(|it| Some((it, Subject::of(&asked)?)))
+        else {
             return here(asked).await;
         };
         let mut asked = Zeroizing::new(asked);

@@ -1,17 +1,15 @@
-"""Says which clusters may answer a call of a client with regions. The Rust client has the same routes."""
+"""Says which clusters may answer a call of a client with regions. Each call declares this in its option `route`."""
 
 from dataclasses import dataclass
 from enum import Enum, auto
+from functools import cache
+from typing import Any
 
 from google.protobuf.message import Message
 
-KEYS, ACCESS, USES = (f"/conclave.v1.{it}Service" for it in ("Key", "Access", "Crypto"))
-READS = {"GetDataKey", "GetImportJob", "GetKey", "GetPublicKey", "ListDataKeys"}
-LISTS = {"ListAliases", "ListKeys"}
-KEYS_AT_HOME = {"GetDestructionCertificate", "GetKeyHistory", "ListImportJobs"}
-ACCESS_AT_HOME = {"ChangeRules", "DrawCredential", "Grant", "ListRules", "RefreshIssuer", "Revoke"}
-# Only home serves these uses, and two homes must not register one data key.
-USES_AT_HOME = {"ExportKey", "RegisterDataKey"}
+from conclave.v1 import route_pb2
+
+Declared = route_pb2.Route
 
 
 class Kind(Enum):
@@ -31,24 +29,29 @@ class Route:
         return self.kind != Kind.AT_HOME and self.keyring is None
 
 
+@cache
+def declared_route(path: str) -> Declared:
+    """The option of a call. conclave/v1/route.proto explains it."""
+    pool: Any = route_pb2.DESCRIPTOR.pool
+    method = pool.FindMethodByName(path.removeprefix("/").replace("/", "."))
+    declared: Declared = method.GetOptions().Extensions[route_pb2.route]
+    return declared
+
+
 def route_of(path: str, request: Message) -> Route | None:
     """None for a use that regions serve, and for a call that stays in the first cluster."""
-    service, _, call = path.rpartition("/")
-    if service == USES and (call in USES_AT_HOME or getattr(request, "register", False)):
-        return Route(Kind.CHANGE, _keyring(request))
-    if (service == ACCESS and call in ACCESS_AT_HOME) or (service == KEYS and call in KEYS_AT_HOME):
-        return Route(Kind.AT_HOME)
-    if service != KEYS:
-        return None
-    keyring = _keyring(request)
-    if call in LISTS:
-        # Another cluster would list only a part of several keyrings.
-        return None if keyring is None else Route(Kind.READ, keyring)
-    return Route(Kind.READ if call in READS else Kind.CHANGE, keyring)
+    declared = declared_route(path)
+    kind, keyring = declared.kind, _keyring(declared, request)
+    is_forwarded = declared.forwarded or (declared.forwarded_if and getattr(request, declared.forwarded_if))
+    if kind == Declared.READ or (kind == Declared.LIST and keyring is not None):
+        return Route(Kind.READ, keyring)
+    if kind == Declared.CHANGE or (kind == Declared.USE and is_forwarded):
+        return Route(Kind.CHANGE, keyring)
+    return Route(Kind.AT_HOME) if kind == Declared.AT_HOME else None
 
 
-def _keyring(request: Message) -> str | None:
-    for field in "name", "alias", "prefix", "key":
-        if isinstance(name := getattr(request, field, None), str):
-            return name.partition("/")[0] if "/" in name else None
-    return getattr(request, "keyring", None)
+def _keyring(declared: Declared, request: Message) -> str | None:
+    if declared.key:
+        name: str = getattr(request, declared.key)
+        return name.partition("/")[0] if "/" in name else None
+    return getattr(request, declared.keyring) if declared.keyring else None

@@ -7,19 +7,16 @@ use crate::callers::{Party, Rate};
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::limits::{DEADLINE_MAX, FORWARD_BURST, FORWARD_CALLS_MAX, FORWARD_INTERVAL};
-use crate::services::forwardable::{Forwardable, Subject};
+use crate::services::forwardable::Subject;
 use crate::services::{AccessApi, CryptoApi, KeyApi};
 use bytes::Bytes;
 use conclave_core::regions::ForwardedCall;
 use conclave_core::{Authentication, Fingerprint, Reason, Refusal};
 use conclave_door_kit::{WithoutWaiting, has_reason};
 use conclave_env::Turns;
-use conclave_proto::Presented;
 use conclave_proto::peer::v1::forward_service_server::ForwardService;
 use conclave_proto::peer::v1::{ForwardReply, RenewRequest};
-use conclave_proto::v1::access_service_server::AccessService;
-use conclave_proto::v1::crypto_service_server::CryptoService;
-use conclave_proto::v1::key_service_server::KeyService;
+use conclave_proto::{ApiRequest, Presented, v1};
 use conclave_raft::Replica;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, TryFutureExt as _};
@@ -46,7 +43,7 @@ pub(crate) struct ForwardApi {
     context: Arc<NodeContext>,
     access: AccessApi,
     crypto: CryptoApi,
-    keys: KeyApi,
+    key: KeyApi,
     tickets: Tickets,
     rate: Rate<Fingerprint>,
     places: Turns<Fingerprint>,
@@ -93,22 +90,14 @@ impl ForwardService for ForwardApi {
     }
 }
 
-/// Each row is a call of `KeyService`. [`Forwardable`] says which of them a region may make.
 macro_rules! dispatch {
-    ($($call:ident($Request:ident) -> $Response:ident;)+) => {
+    ($($api:ident: $module:ident::$Service:ident::$call:ident;)+) => {
         impl ForwardApi {
             fn dispatch(&self, call: &ForwardedCall, deadline: Instant) -> Prepared<'_> {
-                let (access, crypto, call) = (&self.access, &self.crypto, (call, deadline));
-                match call.0.method.as_str() {
-                    $(stringify!($call) => self.prepare(call, |it| KeyService::$call(&self.keys, it)),)+
-                    "generate_data_key" => self.prepare(call, |it| CryptoService::generate_data_key(crypto, it)),
-                    "register_data_key" => self.prepare(call, |it| CryptoService::register_data_key(crypto, it)),
-                    "change_rules"      => self.prepare(call, |it| AccessService::change_rules(access, it)),
-                    "list_rules"        => self.prepare(call, |it| AccessService::list_rules(access, it)),
-                    "grant"             => self.prepare(call, |it| AccessService::grant(access, it)),
-                    "revoke"            => self.prepare(call, |it| AccessService::revoke(access, it)),
-                    "refresh_issuer"    => self.prepare(call, |it| AccessService::refresh_issuer(access, it)),
-                    "draw_credential"   => self.prepare(call, |it| AccessService::draw_credential(access, it)),
+                match call.method.as_str() {
+                    $(stringify!($call) => {
+                        self.prepare((call, deadline), |request| v1::$module::$Service::$call(&self.$api, request))
+                    })+
                     _ => Err(not_forwardable()),
                 }
             }
@@ -116,14 +105,14 @@ macro_rules! dispatch {
     };
 }
 
-conclave_proto::for_each_key_call!(dispatch);
+conclave_proto::for_each_forwarded_call!(dispatch);
 
 impl ForwardApi {
     pub(crate) fn new(context: Arc<NodeContext>) -> Self {
         Self {
             access: AccessApi(context.clone()),
             crypto: CryptoApi::new(context.clone()),
-            keys: KeyApi(context.clone()),
+            key: KeyApi(context.clone()),
             tickets: Tickets::new(context.env.entropy.draw()),
             rate: Rate::new(FORWARD_INTERVAL, FORWARD_BURST),
             places: Turns::new(FORWARD_CALLS_MAX, None),
@@ -182,13 +171,13 @@ impl ForwardApi {
     }
 
     /// Makes the caller's own request, if it is about the topic that the region has named.
-    fn prepare<'a, Q: Forwardable, A: Message + 'static>(
+    fn prepare<'a, Q: ApiRequest + Default, A: Message + 'static>(
         &self,
         (call, deadline): (&ForwardedCall, Instant),
         method: impl FnOnce(Request<Q>) -> BoxFuture<'a, Result<Response<A>, Status>>,
     ) -> Prepared<'a> {
         let mut asked = Q::decode(call.message.as_slice()).map_err(|_| unreadable())?;
-        let newest = self.newest_revision(call, asked.subject())?;
+        let newest = self.newest_revision(call, Subject::of(&asked))?;
         if let Some(expected) = asked.expected_revision().filter(|it| **it != 0) {
             *expected = newest;
         }

@@ -21,6 +21,7 @@ from conclave._limits import (
 )
 from conclave._pool import Connection, Headers, Pool, resolve
 from conclave._retry import NEEDS_OTHER_NODE, OUT_OF_SERVICE, ClusterTurn, Failure, Verdict, most_telling, pause_s
+from conclave._routes import declared_route
 from conclave._threads import start
 from conclave.errors import ConclaveError, ConfigError, LoginError
 
@@ -32,7 +33,6 @@ Result = TypeVar("Result")
 USES = "/conclave.v1.CryptoService/"
 # Counts the attempts at one request, from 0.
 ATTEMPT_HEADER = "conclave-attempt"
-GENERATING_CALLS = frozenset({"CreateKey", "RotateKey", "CreateImportJob"})
 
 
 @dataclass(frozen=True)
@@ -55,7 +55,7 @@ class Caller:
             return await driver.call(connection, path, encoded, headers, time_s)
 
         # An HSM can need many seconds for an RSA key, and an attempt at another node would begin anew.
-        generates_key = path.rsplit("/", 1)[-1] in GENERATING_CALLS
+        generates_key = declared_route(path).generates_key
         attempt_s = max(ATTEMPT_MAX_S, self.deadline_s / 2) if generates_key else ATTEMPT_MAX_S
         return await self._try_nodes(path, ask, failures, attempt_s)
 
