@@ -53,6 +53,16 @@ def metrics(cluster: Cluster) -> Iterator[str]:
             yield from (f"metric {name} has {it}" for it in re.findall(r'\b(?:kind|state|stage|limit)="\w+"', labels))
 
 
+def declared_members(text: str) -> Iterator[str]:
+    """The names in `json_of! { MESSAGE as NAME { member, member: value } }`."""
+    for rows in re.findall(r"(?ms)^json_of! \{( [^\n]*|.*?^)\}$", text):
+        # Values have commas only inside parentheses.
+        plain, removed = rows, 1
+        while removed:
+            plain, removed = re.subn(r"\([^()]*\)", "", plain)
+        yield from re.findall(r"[{,]\s*(\w+)(?=\s*[,:}])", plain)
+
+
 def sources(released: set[str]) -> Iterator[str]:
     """Names that a tour cannot show, because they appear only when something rare happens."""
     # A test keeps this page the same as the code.
@@ -69,6 +79,7 @@ def sources(released: set[str]) -> Iterator[str]:
             yield from (f"reason {it}" for it in re.findall(r'"([A-Z_]+)"', body))
         if "server" not in parts and "json!" in text:
             yield from (member + (a or b) for a, b in re.findall(r'"(\w+)": |\["(\w+)"\] =', text))
+        yield from (member + name for name in declared_members(text))
         if "serde_json" in text and "Serialize" in text:
             words.update(re.findall(r"(\w+): ", text))
     # A member may have become the field of a struct.

@@ -41,12 +41,7 @@ impl Inventory {
         );
         let mut keys = Vec::new();
         for target in names {
-            let entry = |key: v1::CloudKey| Entry {
-                target: target.clone(),
-                copy: key.copy,
-                seen: key.seen.unwrap_or_default(),
-                differences: key.differences,
-            };
+            let entry = |key| Entry::new(target.clone(), key);
             keys.extend(
                 client
                     .cloud_keys(&target, false)
@@ -114,6 +109,15 @@ impl Inventory {
 }
 
 impl Entry {
+    pub fn new(target: String, key: v1::CloudKey) -> Self {
+        Self {
+            target,
+            copy: key.copy,
+            seen: key.seen.unwrap_or_default(),
+            differences: key.differences,
+        }
+    }
+
     pub fn name(&self) -> &str {
         let own = if self.seen.name.is_empty() {
             &self.seen.id

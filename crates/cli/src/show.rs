@@ -1,10 +1,10 @@
 //! Shows messages of the API as text and JSON.
 
+mod details;
+mod json;
 mod keys;
 pub(crate) mod pair;
 pub(crate) mod regions;
-
-mod observed;
 
 use crate::output::{join_lines, one_line};
 use conclave_admin::text::bare;
@@ -12,9 +12,10 @@ pub(crate) use conclave_admin::text::{
     algorithm, day, key_and_version, key_state, outcome, protection, time, time_ms,
 };
 use conclave_client::store::v1::{CreatedKey, PersonalData};
-use conclave_client::v1;
+use conclave_client::{store, v1};
 use conclave_core::{ImportMethod, RotationPeriod};
-pub(crate) use keys::{key_json, key_text, public_key_json, rewrap_progress};
+pub(crate) use json::{Json, json_of};
+pub(crate) use keys::{key_text, rewrap_progress};
 use serde_json::{Value, json};
 
 fn import_method(value: i32) -> &'static str {
@@ -59,18 +60,14 @@ pub(crate) fn import_job_text(it: &v1::ImportJob) -> String {
     lines.join("\n")
 }
 
-pub(crate) fn import_job_json(it: &v1::ImportJob) -> Value {
-    json!({
-        "import_job_id": hex::encode(&it.import_job_id),
-        "keyring": it.keyring,
-        "method": import_method(it.method),
-        "protection": protection(it.protection),
-        "public_key_pem": it.public_key_pem,
-        "created_at": time(it.created_at.as_ref()),
-        "expires_at": time(it.expires_at.as_ref()),
-        "imported_key": it.imported_key,
-        "imported_version": it.imported_version,
-    })
+json_of! {
+    v1::ImportJob as job {
+        import_job_id, keyring, public_key_pem, imported_key, imported_version, reusable,
+        method: import_method(job.method),
+        protection: protection(job.protection),
+        created_at: time(job.created_at.as_ref()),
+        expires_at: time(job.expires_at.as_ref()),
+    }
 }
 
 /// A registered data key, with one line for each property.
@@ -96,16 +93,15 @@ pub(crate) fn data_key_text(it: &v1::DataKey) -> String {
     join_lines(lines)
 }
 
-pub(crate) fn data_key_json(it: &v1::DataKey) -> Value {
-    json!({
-        "data_key_id": hex::encode(&it.data_key_id),
-        "key": it.key,
-        "version": it.version,
-        "state": it.life.map(|it| key_state(it.state)),
-        "context": it.context,
-        "labels": it.labels,
-        "created_at": time(it.created_at.as_ref()),
-    })
+json_of! {
+    v1::DataKey as data_key {
+        data_key_id, key, version, context, labels, revision, changed_at,
+        created_at: time(data_key.created_at.as_ref()),
+        state: data_key.life.map(|life| key_state(life.state)),
+        activate_at: data_key.life.and_then(|life| life.activate_at).json(),
+        deactivate_at: data_key.life.and_then(|life| life.deactivate_at).json(),
+        compromised_at: data_key.life.and_then(|life| life.compromised_at).json(),
+    }
 }
 
 /// How a signature was made, `ecdsa-der`.
@@ -188,7 +184,7 @@ fn entry_text(entry: &v1::AuditEntry, lack: &str) -> String {
     if !record.detail.is_empty() {
         parts.push(record.detail.clone());
     }
-    parts.extend(observed::text(record));
+    parts.extend(details::text(record));
     one_line(&parts.join("  "))
 }
 
@@ -232,13 +228,9 @@ pub(crate) fn created_key(key: &CreatedKey) -> String {
     parts.join(", ")
 }
 
-pub(crate) fn created_key_json(key: &CreatedKey) -> Value {
-    json!({
-        "algorithm": key.algorithm,
-        "protection": key.protection,
-        "rotation_period_ms": key.rotation_period_ms,
-        "exportable": key.exportable,
-    })
+json_of! {
+    CreatedKey as key { algorithm, protection, rotation_period_ms, exportable }
+    store::v1::ApprovalSignature as signature { passkey, client_data, authenticator_data, assertion }
 }
 
 /// An audit record, with the bytes that are hashed.
@@ -287,7 +279,7 @@ pub(crate) fn audit_record_json(entry: &v1::AuditEntry) -> Value {
         "destination_context": personal.map(|it| &it.destination_context),
         "aad_replaced": record.aad_replaced,
         "credential_id": hex::encode(&record.credential_id),
-        "created_key": record.created_key.as_ref().map(created_key_json),
+        "created_key": record.created_key.json(),
         "exported_to": hex::encode(&record.exported_to),
         "personal_data_hash": hex::encode(&record.personal_data_hash),
         "forgotten_by": (entry.forgotten_by != 0).then_some(entry.forgotten_by),
@@ -300,7 +292,16 @@ pub(crate) fn audit_record_json(entry: &v1::AuditEntry) -> Value {
         "statement": record.statement,
         "ssh_signature": record.signature.as_ref().map(|it| &it.ssh),
     });
-    if let Some((name, value)) = observed::member(record) {
+    // More members above would exceed the recursion limit of `json!`.
+    let passkey = record
+        .signature
+        .as_ref()
+        .filter(|signature| !signature.passkey.is_empty());
+    shown["passkey_signature"] = passkey.map(Json::json).into();
+    shown["due_at"] = (record.due_ms > 0).then(|| time_ms(record.due_ms)).into();
+    shown["set_labels"] = record.set_labels.json();
+    shown["removed_labels"] = record.removed_labels.json();
+    if let Some((name, value)) = details::member(record) {
         shown[name] = value;
     }
     shown

@@ -4,11 +4,12 @@ use crate::error::CliError;
 use crate::limits::KEYS_PER_PAGE;
 use crate::parse::key_name;
 use crate::session::Session;
+use crate::show::{Json as _, json_of};
 use crate::{show, table};
 use clap::Subcommand;
 use conclave_client::{Client, ClientError, v1};
 use conclave_core::Reason;
-use serde_json::{Value, json};
+use serde_json::json;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AliasCommand {
@@ -63,7 +64,7 @@ pub(crate) async fn run(command: AliasCommand, session: &Session) -> Result<(), 
             let (alias, earlier) = set(&client, alias, key, from).await?;
             let text = || set_text(&alias, &earlier);
             session.output.print(text, || {
-                let mut shown = alias_json(&alias);
+                let mut shown = alias.json();
                 shown["earlier_key"] = json!(Some(&earlier).filter(|it| !it.is_empty()));
                 shown
             })
@@ -81,7 +82,7 @@ pub(crate) async fn run(command: AliasCommand, session: &Session) -> Result<(), 
         }
         AliasCommand::List { prefix, key } => {
             let aliases = all(&client, prefix, key).await?;
-            let json = || Value::from(aliases.iter().map(alias_json).collect::<Vec<_>>());
+            let json = || aliases.json();
             session
                 .output
                 .print(|| list_text(&aliases), || json!({ "aliases": json() }))
@@ -148,14 +149,10 @@ fn set_text(alias: &v1::Alias, earlier: &str) -> String {
     }
 }
 
-fn alias_json(alias: &v1::Alias) -> Value {
-    json!({
-        "name": alias.name,
-        "key": alias.key,
-        "key_id": hex::encode(&alias.key_id),
-        "created_at": show::time(alias.created_at.as_ref()),
-        "changed_at": show::time(alias.changed_at.as_ref()),
-    })
+json_of! {
+    v1::Alias as alias {
+        name, key, key_id, created_at: show::time(alias.created_at.as_ref()), changed_at: show::time(alias.changed_at.as_ref()),
+    }
 }
 
 fn list_text(aliases: &[v1::Alias]) -> String {

@@ -2,6 +2,7 @@
 
 use crate::error::CliError;
 use crate::session::Session;
+use crate::show::{Json as _, json_of};
 use crate::{show, terminal};
 use clap::{Args, Subcommand};
 use conclave_client::v1;
@@ -10,7 +11,7 @@ use conclave_core::proposal::heading;
 use conclave_crypto::approval::NAMESPACE;
 use conclave_input::{Input, Kind, locate};
 use conclave_proto::store::v1::ApprovalSignature;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -86,10 +87,9 @@ pub(crate) async fn run(command: ProposalCommand, session: &Session) -> Result<(
             texts.join("\n\n")
         }
     };
-    session.output.print(
-        text,
-        || json!({ "proposals": all.iter().map(as_json).collect::<Vec<_>>() }),
-    )
+    session
+        .output
+        .print(text, || json!({ "proposals": all.json() }))
 }
 
 pub(crate) async fn approve(
@@ -215,14 +215,10 @@ fn standing(it: &v1::Proposal) -> String {
     }
 }
 
-fn as_json(it: &v1::Proposal) -> Value {
-    json!({
-        "proposal_id": it.proposal_id,
-        "statement": it.statement,
-        "expires_at": show::time(it.expires_at.as_ref()),
-        "approved_by": it.approved_by,
-        "waits_for": it.waits_for,
-        "void_because": it.void_because,
-
-    })
+json_of! {
+    v1::Proposal as proposal {
+        proposal_id, statement, approved_by, waits_for, void_because, requester, key, only_signed_here, needs_another_node, key_use,
+        expires_at: show::time(proposal.expires_at.as_ref()),
+    }
+    v1::KeyUse as key_use { items, last_used_at, data_keys }
 }

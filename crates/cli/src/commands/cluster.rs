@@ -5,6 +5,7 @@ use super::members::{self, MembersCommand};
 use super::{plan, reload};
 use crate::error::CliError;
 use crate::session::Session;
+use crate::show::{Json as _, json_of};
 use crate::table;
 use clap::Subcommand;
 use conclave_client::v1;
@@ -85,17 +86,14 @@ async fn correct_time(session: &Session) -> Result<(), CliError> {
 
 async fn level(session: &Session) -> Result<(), CliError> {
     let answer = session.client()?.level(v1::LevelRequest {}).await?;
-    let json = || {
-        let nodes = answer.nodes.iter().map(|it| {
-            json!({
-                "node_id": it.node_id,
-                "name": it.name,
-                "supports": it.supports,
-            })
-        });
-        json!({ "level": answer.level, "nodes": nodes.collect::<Vec<_>>() })
-    };
-    session.output.print(|| level_text(&answer), json)
+    session
+        .output
+        .print(|| level_text(&answer), || answer.json())
+}
+
+json_of! {
+    v1::LevelResponse as answer { level, nodes }
+    v1::NodeLevel as node { node_id, name, supports }
 }
 
 fn level_text(answer: &v1::LevelResponse) -> String {

@@ -3,6 +3,7 @@
 use crate::error::CliError;
 use crate::parse::principal;
 use crate::session::Session;
+use crate::show::{Json as _, json_of};
 use crate::{show, table};
 use clap::Subcommand;
 use conclave_client::v1;
@@ -11,7 +12,7 @@ use conclave_core::sha256;
 use conclave_crypto::Secret;
 use conclave_env::Entropy as _;
 use conclave_env::os::OsEntropy;
-use serde_json::{Value, json};
+use serde_json::json;
 use zeroize::Zeroizing;
 
 #[derive(Debug, Subcommand)]
@@ -203,21 +204,11 @@ async fn list(principal: Option<String>, session: &Session) -> Result<(), CliErr
             &all.iter().map(row).collect::<Vec<_>>(),
         )
     };
-    session.output.print(
-        text,
-        || json!({ "passkeys": all.iter().map(as_json).collect::<Vec<_>>() }),
-    )
+    session
+        .output
+        .print(text, || json!({ "passkeys": all.json() }))
 }
 
-fn as_json(it: &v1::Passkey) -> Value {
-    let time = |it: Option<prost_types::Timestamp>| it.map(|it| it.to_string());
-    json!({
-        "principal": it.principal,
-        "fingerprint": it.fingerprint,
-        "certificate": hex::encode(&it.certificate),
-        "added_at": time(it.added_at),
-        "signed_in_at": time(it.signed_in_at),
-        "ends_at": time(it.ends_at),
-        "sessions": it.sessions,
-    })
+json_of! {
+    v1::Passkey as passkey { principal, fingerprint, credential_id, public_key, certificate, added_at, signed_in_at, ends_at, sessions }
 }

@@ -7,6 +7,7 @@ use crate::files;
 use crate::limits::DATA_KEYS_PER_PAGE;
 use crate::parse::{Identifier, identifier, key_name, pair, pair_algorithm};
 use crate::session::Session;
+use crate::show::Json as _;
 use crate::{show, stdout, table};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -191,10 +192,7 @@ pub(crate) async fn run(command: DatakeyCommand, session: &Session) -> Result<()
             };
             let found = session.client()?.get_data_key(request).await?;
             let output = session.output;
-            output.print(
-                || show::data_key_text(&found),
-                || show::data_key_json(&found),
-            )
+            output.print(|| show::data_key_text(&found), || found.json())
         }
         DatakeyCommand::List(args) => list(args, session).await,
         DatakeyCommand::Mark { id, state } => mark(id, state, session).await,
@@ -335,7 +333,7 @@ async fn decrypt(args: DecryptArgs, session: &Session) -> Result<(), CliError> {
 
 async fn list(args: ListArgs, session: &Session) -> Result<(), CliError> {
     let data_keys = all(&session.client()?, args).await?;
-    let json = || data_keys.iter().map(show::data_key_json).collect::<Value>();
+    let json = || data_keys.json();
     session
         .output
         .print(|| list_text(&data_keys), || json!({ "data_keys": json() }))

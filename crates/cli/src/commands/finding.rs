@@ -5,11 +5,12 @@ use crate::error::CliError;
 use crate::limits::KEYS_PER_PAGE;
 use crate::parse::{Protection, Purpose, State, algorithm, key_name, label_filter, pair};
 use crate::session::Session;
+use crate::show::Json as _;
 use crate::{show, table};
 use clap::Args;
 use conclave_client::{Client, v1};
 use conclave_core::Algorithm;
-use serde_json::{Value, json};
+use serde_json::json;
 
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {
@@ -82,7 +83,7 @@ pub(crate) async fn list(
     session: &Session,
 ) -> Result<(), CliError> {
     let keys = conclave_admin::keys::list_all(client, args.into()).await?;
-    let json = || Value::from(keys.iter().map(show::key_json).collect::<Vec<_>>());
+    let json = || keys.json();
     session
         .output
         .print(|| list_text(&keys), || json!({ "keys": json() }))

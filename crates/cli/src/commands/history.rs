@@ -4,10 +4,11 @@ use crate::error::CliError;
 use crate::limits::EVENTS_PER_PAGE;
 use crate::parse::key_name;
 use crate::session::Session;
+use crate::show::{Json as _, json_of};
 use crate::{show, table};
 use clap::Args;
 use conclave_client::{Client, v1};
-use serde_json::{Value, json};
+use serde_json::json;
 
 #[derive(Debug, Args)]
 pub(crate) struct HistoryArgs {
@@ -35,7 +36,7 @@ pub(crate) async fn run(
             break page.name;
         }
     };
-    let json = || Value::from(events.iter().map(event_json).collect::<Vec<_>>());
+    let json = || events.json();
     session.output.print(
         || text(&name, &events),
         || json!({ "name": name, "events": json() }),
@@ -119,19 +120,10 @@ fn with(text: &str, detail: &str) -> String {
     }
 }
 
-fn event_json(event: &v1::KeyEvent) -> Value {
-    json!({
-        "record": event.record,
-        "at": show::time(event.at.as_ref()),
-        "node_id": event.node_id,
-        "principal": event.principal,
-        "operation": event.operation,
-        "key": event.key,
-        "version": event.version,
-        "detail": event.detail,
-        "alias": event.alias,
-        "created_key": event.created_key.as_ref().map(show::created_key_json),
-    })
+json_of! {
+    v1::KeyEvent as event {
+        record, node_id, principal, operation, key, version, detail, alias, created_key, at: show::time(event.at.as_ref()),
+    }
 }
 
 #[cfg(test)]

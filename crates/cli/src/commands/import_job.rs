@@ -6,6 +6,7 @@ use crate::output::Output;
 use crate::parse::{Identifier, Protection, identifier, keyring, lifetime};
 use crate::parse_bytes::encoding;
 use crate::session::Session;
+use crate::show::Json as _;
 use crate::{show, table};
 use clap::Subcommand;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
@@ -15,7 +16,7 @@ use conclave_client::v1;
 use conclave_core::ImportMethod;
 use conclave_crypto::OaepHash;
 use conclave_input::Encoding;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::path::PathBuf;
 
 fn method() -> impl TypedValueParser<Value = ImportMethod> {
@@ -154,7 +155,7 @@ pub(crate) async fn run(command: ImportJobCommand, session: &Session) -> Result<
 }
 
 fn shown(job: &v1::ImportJob, output: Output) -> Result<(), CliError> {
-    output.print(|| show::import_job_text(job), || show::import_job_json(job))
+    output.print(|| show::import_job_text(job), || job.json())
 }
 
 async fn list(keyring: String, session: &Session) -> Result<(), CliError> {
@@ -181,7 +182,7 @@ async fn list(keyring: String, session: &Session) -> Result<(), CliError> {
         ]
     };
     let headings = ["ID", "KEYRING", "PROTECTION", "EXPIRES", "IMPORTED"];
-    let json = || Value::from(jobs.iter().map(show::import_job_json).collect::<Vec<_>>());
+    let json = || jobs.json();
     session.output.print(
         || table::render(&headings, &jobs.iter().map(row).collect::<Vec<_>>()),
         || json!({ "import_jobs": json() }),

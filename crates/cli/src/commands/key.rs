@@ -8,6 +8,7 @@ use crate::destination::Destination;
 use crate::error::CliError;
 use crate::parse::{Protection, algorithm, key_name, moment, pair, period, waiting_period};
 use crate::session::Session;
+use crate::show::Json as _;
 use crate::{show, stdout};
 use clap::{Args, Subcommand, ValueEnum};
 use conclave_client::{Client, v1};
@@ -422,9 +423,7 @@ fn show_key(key: &v1::Key, session: &Session) -> Result<(), CliError> {
     if key.algorithm() == v1::Algorithm::Aes256GcmSiv {
         session.output.warning("this key is deterministic: equal plaintexts give equal ciphertexts, which allows frequency analysis");
     }
-    session
-        .output
-        .print(|| show::key_text(key), || show::key_json(key))
+    session.output.print(|| show::key_text(key), || key.json())
 }
 
 impl From<TransitionArgs> for v1::TransitionRequest {
@@ -490,9 +489,7 @@ async fn public(client: &Client, args: PublicArgs, session: &Session) -> Result<
         PublicFormat::Jwk => format!("{}\n", key.jwk).into_bytes(),
     };
     if session.output.is_json() && args.out.is_none() {
-        return session
-            .output
-            .print(String::new, || show::public_key_json(&key));
+        return session.output.print(String::new, || key.json());
     }
     if args.out.is_none() && args.format != PublicFormat::Der {
         return stdout::write(&bytes);

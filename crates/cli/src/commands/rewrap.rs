@@ -5,6 +5,7 @@ use crate::limits::REWRAP_LOOK_INTERVAL;
 use crate::parse::key_name;
 use crate::session::Session;
 use crate::show;
+use crate::show::Json as _;
 use clap::Args;
 use conclave_client::{Client, v1};
 use tokio::time::sleep;
@@ -84,7 +85,7 @@ pub(crate) async fn run(
     }
     session
         .output
-        .print(|| show::rewrap_progress(&key), || show::key_json(&key))?;
+        .print(|| show::rewrap_progress(&key), || key.json())?;
     let old = key
         .versions
         .iter()

@@ -5,6 +5,7 @@ use crate::error::CliError;
 use crate::fleet::{self, Answer};
 use crate::limits::CATCHING_UP_PAUSE;
 use crate::session::Session;
+use crate::show::{Json as _, json_of};
 use crate::{show, table};
 use conclave_admin::status::{self, ask, ask_all, committed, ended_certificates};
 use conclave_admin::verdict::{self, Verdict};
@@ -156,54 +157,11 @@ fn json_with(verdict: &Verdict, answers: &[Answer<v1::NodeStatus>]) -> Value {
     let committed = committed(answers);
     let nodes = answers.iter().map(|(node, answer)| match answer {
         Ok(status) => {
-            let lag = committed.saturating_sub(status.applied_index);
-            let mut shown = json!({
-                "name": node.name,
-                "address": node.address,
-                "reachable": true,
-                "node_id": status.node_id,
-                "version": status.version,
-                "role": show::raft_role(status.role),
-                "term": status.term,
-                "leader_id": status.leader_id,
-                "seal": show::seal(status.seal),
-                "last_log_index": status.last_log_index,
-                "committed_index": status.committed_index,
-                "applied_index": status.applied_index,
-                "snapshot_index": status.snapshot_index,
-                "purged_index": status.purged_index,
-                "lag": lag,
-                "custody_warning": status.custody_warning,
-                "snapshot_bytes": status.snapshot_bytes,
-                "snapshot_received_bytes": status.snapshot_received_bytes,
-                "audit_size": status.audit_size,
-                "audit_root": hex::encode(&status.audit_root),
-                "hsm": status.hsm,
-                "storage_fault": status.storage_fault,
-                "certificate_ends_at": show::time(status.certificate_ends_at.as_ref()),
-                "certificate_warnings": status.certificate_warnings,
-                "configuration_warnings": status.configuration_warnings,
-                "region_warnings": status.region_warnings,
-                "clock_fault": status.clock_fault,
-                "state_fault": status.state_fault,
-                "level_fault": status.level_fault,
-                "recorded_ahead_ms": status.recorded_ahead_ms,
-                "led": status.led,
-                "not_ready": status.not_ready,
-                "recovery": status.recovery.as_ref().map(recovery_json),
-                "disk_free_bytes": status.disk_free_bytes,
-                "disk_bytes": status.disk_bytes,
-                "uptime_ms": status.uptime_ms,
-                "uses_total": status.uses_total,
-                "log_syncs_total": status.log_syncs_total,
-                "refused_connections_total": status.refused_connections_total,
-                "classical_connections_total": status.classical_connections_total,
-                "classical_callers": status.classical_callers,
-            });
-            // One more member above would exceed the recursion limit of `json!`.
-            shown["credential_warnings"] = json!(status.credential_warnings);
-            shown["ending_certificates"] =
-                status.ending_certificates.iter().map(ending_json).collect();
+            let mut shown = status.json();
+            shown["name"] = node.name.json();
+            shown["address"] = node.address.json();
+            shown["reachable"] = true.into();
+            shown["lag"] = committed.saturating_sub(status.applied_index).into();
             shown
         }
         Err(error) => json!({
@@ -219,20 +177,27 @@ fn json_with(verdict: &Verdict, answers: &[Answer<v1::NodeStatus>]) -> Value {
     shown
 }
 
-fn ending_json(it: &v1::EndingCertificate) -> Value {
-    json!({ "principal": it.principal, "ends_at": show::time(it.ends_at.as_ref()) })
-}
-
-fn recovery_json(it: &v1::Recovery) -> Value {
-    json!({
-        "backup_at": show::time(it.backup_at.as_ref()),
-        "versions_without_backup": it.versions_without_backup,
-        "data_keys_without_backup": it.data_keys_without_backup,
-        "backup_faults": it.backup_faults,
-        "custodians_needed": it.custodians_needed,
-        "custodians_able": it.custodians_able,
-        "voters": it.voters,
-    })
+json_of! {
+    v1::NodeStatus as status {
+        cluster_id, node_id, version, term, leader_id, led, not_ready, hsm, uptime_ms, recovery, lacks_signatures,
+        last_log_index, committed_index, applied_index, snapshot_index, purged_index, snapshot_bytes, snapshot_received_bytes,
+        audit_size, audit_root, disk_free_bytes, disk_bytes, recorded_ahead_ms, ending_certificates,
+        storage_fault, clock_fault, state_fault, level_fault,
+        custody_warning, certificate_warnings, configuration_warnings, credential_warnings, limit_warnings, region_warnings,
+        uses_total, log_syncs_total, refused_connections_total, classical_connections_total, classical_callers,
+        role: show::raft_role(status.role),
+        seal: show::seal(status.seal),
+        certificate_ends_at: show::time(status.certificate_ends_at.as_ref()),
+    }
+    v1::EndingCertificate as certificate {
+        principal,
+        ends_at: show::time(certificate.ends_at.as_ref()),
+        remedy: certificate.remedy().as_str_name().trim_start_matches("CERTIFICATE_REMEDY_").to_lowercase(),
+    }
+    v1::Recovery as recovery {
+        versions_without_backup, data_keys_without_backup, backup_faults, custodians_needed, custodians_able, voters, warnings,
+        backup_at: show::time(recovery.backup_at.as_ref()),
+    }
 }
 
 #[cfg(test)]

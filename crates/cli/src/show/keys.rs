@@ -1,11 +1,11 @@
 //! Keys, with all their versions.
 
-use super::{algorithm, key_state, protection, time};
+use super::{algorithm, json_of, key_state, protection, time};
 use crate::output::join_lines;
 use conclave_client::v1;
 use conclave_core::RotationPeriod;
-use prost_types::{Duration, Timestamp};
-use serde_json::{Value, json};
+use prost_types::Duration;
+use serde_json::Value;
 
 /// A key, with one line for each property.
 pub(crate) fn key_text(key: &v1::Key) -> String {
@@ -154,65 +154,30 @@ fn destruction(it: &v1::Destruction) -> String {
     }
 }
 
-fn destruction_json(it: &v1::Destruction) -> Value {
-    json!({
-        "at": time(it.at.as_ref()),
-        "asked_by_record": it.asked_by_record,
-        "done_by_record": it.done_by_record,
-        "erased_by_nodes": it.erased_by_nodes,
-        "nodes": it.nodes,
-    })
-}
-
-pub(crate) fn key_json(key: &v1::Key) -> Value {
-    let versions = key.versions.iter().map(|version| {
-        json!({
-            "number": version.number,
-            "state": key_state(version.state),
-            "created_at": time(version.created_at.as_ref()),
-            "uses": version.uses,
-            "last_used_at": version.last_used_at.as_ref().map(Timestamp::to_string),
-            "destruction": version.destruction.as_ref().map(destruction_json),
-            "data_keys": version.data_keys,
-            "imported": version.imported,
-            "lacks_material": version.lacks_material,
-        })
-    });
-    let policy = key.rewrap_policy.unwrap_or_default();
-    json!({
-        "name": key.name,
-        "aliases": key.aliases,
-        "key_id": hex::encode(&key.key_id),
-        "algorithm": algorithm(key.algorithm),
-        "protection": protection(key.protection),
-        "state": key_state(key.state),
-        "primary_version": key.primary_version,
-        "versions": versions.collect::<Vec<_>>(),
-        "labels": key.labels,
-        "created_at": time(key.created_at.as_ref()),
-        "activate_at": key.activate_at.as_ref().map(Timestamp::to_string),
-        "rotation_period_seconds": key.rotation_period.as_ref().map(|period| period.seconds),
-        "versions_left": key.versions_left,
-        "next_rotation_at": key.next_rotation_at.as_ref().map(Timestamp::to_string),
-        "destruction": key.destruction.as_ref().map(destruction_json),
-        "exportable": key.exportable,
-        "origin": (key.origin != 0).then(|| key.origin().as_str_name().trim_start_matches("ORIGIN_")),
-        "material_expires_at": key.material_expires_at.as_ref().map(Timestamp::to_string),
-        "data_keys_to_rewrap": key.data_keys_to_rewrap,
-        "rewrap_by_hand": policy.by_hand,
-        "deactivate_old_versions": policy.deactivate_old_versions,
-        "revision": key.revision,
-    })
-}
-
-pub(crate) fn public_key_json(key: &v1::PublicKey) -> Value {
-    json!({
-        "name": key.name,
-        "version": key.version,
-        "algorithm": algorithm(key.algorithm),
-        "pem": key.pem,
-        "jwk": serde_json::from_str(&key.jwk).unwrap_or(Value::Null),
-    })
+json_of! {
+    v1::Key as key {
+        name, aliases, key_id, primary_version, versions, labels, activate_at, versions_left, next_rotation_at, destruction, exportable,
+        material_expires_at, data_keys_to_rewrap, revision, shared,
+        algorithm: algorithm(key.algorithm),
+        protection: protection(key.protection),
+        state: key_state(key.state),
+        created_at: time(key.created_at.as_ref()),
+        rotation_period_seconds: key.rotation_period.map(|period| period.seconds),
+        origin: (key.origin != 0).then(|| key.origin().as_str_name().trim_start_matches("ORIGIN_")),
+        rewrap_by_hand: key.rewrap_policy.unwrap_or_default().by_hand,
+        deactivate_old_versions: key.rewrap_policy.unwrap_or_default().deactivate_old_versions,
+    }
+    v1::KeyVersion as version {
+        number, uses, last_used_at, destruction, data_keys, imported, lacks_material,
+        state: key_state(version.state),
+        created_at: time(version.created_at.as_ref()),
+    }
+    v1::Destruction as destruction { asked_by_record, done_by_record, erased_by_nodes, nodes, at: time(destruction.at.as_ref()) }
+    v1::PublicKey as key {
+        name, key_id, version, pem,
+        algorithm: algorithm(key.algorithm),
+        jwk: serde_json::from_str(&key.jwk).unwrap_or(Value::Null),
+    }
 }
 
 /// A rotation period, `90d`.

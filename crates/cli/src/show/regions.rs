@@ -216,6 +216,7 @@ pub(crate) fn home_json(it: &v1::Home) -> Value {
         "answered_at": it.answered_at.as_ref().map(|it| time(Some(it))),
         "taken_over": it.taken_over,
         "has_fenced": it.has_fenced,
+        "since_revision": it.since_revision,
         "approvals_missing": it.approvals_missing,
         "follow_approvals_missing": it.follow_approvals_missing,
         "keyrings": it.keyrings.iter().map(keyring_json).collect::<Value>(),

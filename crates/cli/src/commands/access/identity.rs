@@ -4,6 +4,7 @@ use super::{bad_rule, fetch, make, send};
 use crate::error::CliError;
 use crate::parse::{moment, principal};
 use crate::session::Session;
+use crate::show::{Json as _, json_of};
 use crate::{files, show, table};
 use clap::Subcommand;
 use conclave_admin::https::{Https, text};
@@ -208,7 +209,6 @@ fn print(issuers: &[v1::Issuer], session: &Session) -> Result<(), CliError> {
             refreshed(it).unwrap_or("never".to_owned()),
         ]
     };
-    let json = |it: &v1::Issuer| json!({ "url": it.url, "audiences": it.audiences, "key_ids": it.key_ids, "authorities": it.authorities, "refreshed_at": refreshed(it) });
     session.output.print(
         || {
             table::render(
@@ -216,9 +216,11 @@ fn print(issuers: &[v1::Issuer], session: &Session) -> Result<(), CliError> {
                 &issuers.iter().map(row).collect::<Vec<_>>(),
             )
         },
-        || json!({ "issuers": issuers.iter().map(json).collect::<Vec<_>>() }),
+        || json!({ "issuers": issuers.json() }),
     )
 }
+
+json_of! { v1::Issuer as issuer { url, audiences, key_ids, authorities, refreshed_at } }
 
 pub(super) async fn credential(
     command: CredentialCommand,

@@ -10,6 +10,7 @@ use crate::error::CliError;
 use crate::limits::RULES_PER_PAGE;
 use crate::parse::{key_name, keyring, moment, pair, principal};
 use crate::session::Session;
+use crate::show::{Json as _, json_of};
 use clap::{Args, Subcommand};
 use conclave_client::{Client, v1};
 use conclave_core::{Rule, RulesChange};
@@ -283,20 +284,18 @@ async fn test(args: TestArgs, client: &Client, session: &Session) -> Result<(), 
         source: args.source.unwrap_or_default(),
         time: args.at,
     };
-    let v1::TestAccessResponse {
-        allowed,
-        explanation,
-        restrictions,
-    } = client.test_access(request).await?;
+    let answer = client.test_access(request).await?;
+    let (allowed, explanation) = (answer.allowed, &answer.explanation);
     let first = format!(
         "{}: {explanation}",
         if allowed { "allowed" } else { "refused" }
     );
-    let text = || [&[first][..], &restrictions].concat().join("\n  but: ");
-    session.output.print(
-        text,
-        || json!({ "allowed": allowed, "explanation": explanation, "restrictions": restrictions }),
-    )?;
+    let text = || {
+        [&[first][..], &answer.restrictions]
+            .concat()
+            .join("\n  but: ")
+    };
+    session.output.print(text, || answer.json())?;
     if allowed { Ok(()) } else { Err(CliError::No) }
 }
 
@@ -319,16 +318,18 @@ fn print(
             .collect::<Vec<_>>()
             .join("\n")
     };
-    let rules: Vec<_> = rules
-        .iter()
-        .map(|it| json!({ "text": it.text, "used_today": it.used_today, "old_credential": it.old_credential }))
-        .collect();
+    let rules = rules.json();
     session.output.print(text, || {
         me.map_or_else(
             || json!({ "rules": rules, "grants": grants::json(granted) }),
             |me| json!({ "principal": me, "rules": rules, "grants": grants::json(granted) }),
         )
     })
+}
+
+json_of! {
+    v1::ListedRule as rule { text, used_today, old_credential }
+    v1::TestAccessResponse as answer { allowed, explanation, restrictions }
 }
 
 fn bad_rule(why: impl Display) -> CliError {

@@ -11,6 +11,7 @@ mod witness;
 use crate::error::CliError;
 use crate::fleet::{self, Answer};
 use crate::session::Session;
+use crate::show::{Json as _, json_of};
 use crate::table;
 use clap::Subcommand;
 use conclave_client::{Client, v1};
@@ -134,7 +135,7 @@ async fn root(session: &Session) -> Result<(), CliError> {
         }
         lines.join("\n")
     };
-    session.output.print(text, || root_json(&root))
+    session.output.print(text, || root.json())
 }
 
 async fn forget(records: Vec<u64>, session: &Session) -> Result<(), CliError> {
@@ -156,14 +157,8 @@ fn newest() -> v1::AuditRootRequest {
     v1::AuditRootRequest::default()
 }
 
-fn root_json(root: &v1::AuditRoot) -> Value {
-    json!({
-        "size": root.size,
-        "root": hex::encode(&root.root_hash),
-        "applied_index": root.applied_index,
-        "checkpoint": root.checkpoint,
-        "verifier_key": root.verifier_key,
-    })
+json_of! {
+    v1::AuditRoot as root { size, applied_index, checkpoint, verifier_key, succession, root: root.root_hash.json() }
 }
 
 async fn roots(session: &Session) -> Result<(), CliError> {
@@ -205,7 +200,7 @@ fn roots_text(answers: &[Answer<v1::AuditRoot>]) -> String {
 fn roots_json(answers: &[Answer<v1::AuditRoot>]) -> Value {
     let nodes = answers.iter().map(|(node, answer)| {
         let mut shown = match answer {
-            Ok(root) => root_json(root),
+            Ok(root) => root.json(),
             Err(error) => json!({ "error": error.to_string() }),
         };
         shown["node"] = json!(node.name);

@@ -3,12 +3,12 @@
 use super::target;
 use crate::error::CliError;
 use crate::output::Output;
+use crate::show::{Json, json_of};
 use crate::{show, table};
 use clap::Args;
 use conclave_admin::cloud::{Comparison, Entry, Inventory};
 use conclave_client::Client;
 use conclave_client::v1::{self, RemoteState, WantedState};
-use prost_types::Timestamp;
 use serde_json::{Value, json};
 use std::time::SystemTime;
 
@@ -72,11 +72,14 @@ fn print(
 ) -> Result<(), CliError> {
     target::warn(&inventory.targets, output);
     output.print(
-        || if inventory.targets.is_empty() { target::NONE.to_owned() } else { text() },
         || {
-            let targets: Vec<_> = inventory.targets.iter().map(target::as_json).collect();
-            json!({ "targets": targets, "keys": inventory.keys.iter().map(as_json).collect::<Vec<_>>() })
+            if inventory.targets.is_empty() {
+                target::NONE.to_owned()
+            } else {
+                text()
+            }
         },
+        || json!({ "targets": inventory.targets.json(), "keys": inventory.keys.json() }),
     )
 }
 
@@ -158,38 +161,45 @@ fn lines(entry: &Entry) -> Vec<String> {
         .collect()
 }
 
-fn as_json(entry: &Entry) -> Value {
-    let (seen, copy) = (&entry.seen, entry.copy.as_ref());
-    let time = |time: Option<Timestamp>| time.map(|time| time.to_string());
-    let version = |version: &v1::VersionSighting| {
-        let wanted = copy.filter(|_| version.version > 0).map(|copy| {
-            copy.retired
-                .get(&version.version)
-                .map_or(copy.wanted, |retired| copy.wanted.max(*retired))
-        });
-        let wanted = wanted
-            .and_then(|number| WantedState::try_from(number).ok())
-            .map(self::wanted);
-        json!({ "id": version.id, "version": (version.version > 0).then_some(version.version), "wanted": wanted, "state": state(version.state()) })
-    };
-    json!({
-        "target": entry.target,
-        "name": entry.name(),
-        "id": seen.id,
-        "state": state(seen.state()),
-        "algorithm": seen.algorithm,
-        "created_at": time(seen.created_at),
-        "used_at": time(seen.used_at),
-        "inspected_at": time(seen.inspected_at),
-        "problem": seen.problem,
-        "key": copy.map(|copy| &copy.key),
-        "wanted": copy.map(|copy| wanted(copy.wanted())),
-        "tag": copy.map(|copy| &copy.mark),
-        "delivered": copy.map(|copy| copy.delivered),
-        "versions": seen.versions.iter().map(version).collect::<Vec<_>>(),
-        "differences": entry.differences.iter().map(|difference| json!({ "kind": difference.kind, "text": difference.text })).collect::<Vec<_>>(),
-    })
+impl Json for Entry {
+    fn json(&self) -> Value {
+        let (seen, copy) = (&self.seen, self.copy.as_ref());
+        let version = |version: &v1::VersionSighting| {
+            let wanted = copy.filter(|_| version.version > 0).map(|copy| {
+                copy.retired
+                    .get(&version.version)
+                    .map_or(copy.wanted, |retired| copy.wanted.max(*retired))
+            });
+            let wanted = wanted
+                .and_then(|number| WantedState::try_from(number).ok())
+                .map(self::wanted);
+            json!({ "id": version.id, "version": (version.version > 0).then_some(version.version), "wanted": wanted, "state": state(version.state()) })
+        };
+        json!({
+            "target": self.target,
+            "name": self.name(),
+            "id": seen.id,
+            "state": state(seen.state()),
+            "algorithm": seen.algorithm,
+            "created_at": seen.created_at.json(),
+            "used_at": seen.used_at.json(),
+            "inspected_at": seen.inspected_at.json(),
+            "expires": seen.expires,
+            "rotates": seen.rotates,
+            "problem": seen.problem,
+            "key": copy.map(|copy| &copy.key),
+            "wanted": copy.map(|copy| wanted(copy.wanted())),
+            "tag": copy.map(|copy| &copy.mark),
+            "delivered": copy.map(|copy| copy.delivered),
+            "first_version": copy.map(|copy| copy.first),
+            "in_transit": copy.map(|copy| &copy.in_transit),
+            "versions": seen.versions.iter().map(version).collect::<Vec<_>>(),
+            "differences": self.differences.json(),
+        })
+    }
 }
+
+json_of! { v1::CloudDifference as difference { kind, text, mended_by_order } }
 
 fn state(state: RemoteState) -> &'static str {
     match state {

@@ -2,6 +2,7 @@
 
 use crate::error::CliError;
 use crate::output::Output;
+use crate::show::{Json as _, json_of};
 use crate::{parse, show, table};
 use clap::{ArgGroup, Args, Subcommand};
 use conclave_admin::cloud::name_of;
@@ -10,7 +11,7 @@ use conclave_client::Client;
 use conclave_client::v1::{self, cloud_target::Cloud};
 use conclave_core::sha256;
 use conclave_input::{Input, Kind};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::path::PathBuf;
 
 #[derive(Debug, Subcommand)]
@@ -148,10 +149,7 @@ pub(super) async fn run(
                     &all.iter().map(row).collect::<Vec<_>>(),
                 ),
             };
-            output.print(
-                text,
-                || json!({ "targets": all.iter().map(as_json).collect::<Vec<_>>() }),
-            )
+            output.print(text, || json!({ "targets": all.json() }))
         }
     }
 }
@@ -198,20 +196,23 @@ pub(super) fn warn<'a>(
     }
 }
 
-pub(super) fn as_json(it: &v1::CloudTargetStatus) -> Value {
-    json!({
-        "name": name_of(it),
-        "cloud": it.target.as_ref().and_then(|it| it.cloud.as_ref()).map(|it| match it { Cloud::Aws(_) => "aws", Cloud::AzureVault(_) => "azure", Cloud::Google(_) => "google" }),
-        "place": it.place,
-        "prefix": it.target.as_ref().map(|it| &it.prefix),
-        "revision": it.target.as_ref().map(|it| it.revision),
-        "trust": it.trust,
-        "needs_approvals": it.target.as_ref().map(|it| !it.without_approvals),
-        "copies": it.copies,
-        "others": it.others,
-        "listed_at": it.listed_at.map(|it| it.to_string()),
-        "warning": it.warning,
-    })
+json_of! {
+    v1::CloudTargetStatus as status {
+        place, trust, copies, others, listed_at, warning,
+        name: name_of(status),
+        cloud: status.target.as_ref().and_then(|target| target.cloud.as_ref()).map(cloud_name),
+        prefix: status.target.as_ref().map(|target| &target.prefix),
+        revision: status.target.as_ref().map(|target| target.revision),
+        needs_approvals: status.target.as_ref().map(|target| !target.without_approvals),
+    }
+}
+
+fn cloud_name(cloud: &Cloud) -> &'static str {
+    match cloud {
+        Cloud::Aws(_) => "aws",
+        Cloud::AzureVault(_) => "azure",
+        Cloud::Google(_) => "google",
+    }
 }
 
 fn row(it: &v1::CloudTargetStatus) -> Vec<String> {
