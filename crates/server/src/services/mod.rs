@@ -10,6 +10,7 @@ mod crypto;
 mod custody;
 mod forwardable;
 mod forwarding;
+mod frames;
 pub(crate) mod health;
 mod keys;
 mod naming;

@@ -11,22 +11,23 @@ use conclave_proto::v1 as wire;
 use std::collections::BTreeSet;
 
 impl AccessApi {
-    pub(super) async fn add_grant(
+    pub(super) async fn grant(
         &self,
         caller: &Caller,
-        grant: Option<wire::Grant>,
-    ) -> Result<(), ServiceError> {
-        let change = Change::add_rule(read(grant)?.rule());
-        self.0.write(caller, change).await.map(drop)
+        asked: wire::GrantRequest,
+    ) -> Result<wire::GrantResponse, ServiceError> {
+        let change = Change::add_rule(read(asked.grant)?.rule());
+        self.0.write(caller, change).await?;
+        Ok(wire::GrantResponse {})
     }
 
     /// Succeeds if the principal does not have the role. So a repeated request does, too.
-    pub(super) async fn remove_grant(
+    pub(super) async fn revoke(
         &self,
         caller: &Caller,
-        grant: Option<wire::Grant>,
-    ) -> Result<(), ServiceError> {
-        let grant = read(grant)?;
+        asked: wire::RevokeRequest,
+    ) -> Result<wire::RevokeResponse, ServiceError> {
+        let grant = read(asked.grant)?;
         let replica = self
             .0
             .read(caller, wire::ReadConsistency::Linearizable)
@@ -37,22 +38,21 @@ impl AccessApi {
                 .authorise(caller, &Change::add_rule(grant.rule()))
                 .await?;
             // Somebody may just have revoked it.
-            return self
-                .0
-                .await_regions(caller, &Extent::Scope(grant.rule().scope.home()))
-                .await;
+            let extent = Extent::Scope(grant.rule().scope.home());
+            self.0.await_regions(caller, &extent).await?;
+            return Ok(wire::RevokeResponse {});
         };
         match self.0.write(caller, Change::Rules(change)).await {
             Err(ServiceError::Refused(Refusal::RuleNotFound(_))) => Err(ServiceError::Contended),
-            answer => answer.map(drop),
+            answer => answer.map(|_| wire::RevokeResponse {}),
         }
     }
 
-    pub(super) async fn grants(
+    pub(super) async fn list_grants(
         &self,
         caller: &Caller,
-        asked: &wire::ListGrantsRequest,
-    ) -> Result<Vec<wire::Grant>, ServiceError> {
+        asked: wire::ListGrantsRequest,
+    ) -> Result<wire::ListGrantsResponse, ServiceError> {
         let principal = optional_principal(&asked.principal)?;
         let replica = self
             .0
@@ -71,7 +71,8 @@ impl AccessApi {
                 .filter(|rule| principal.is_none() || rule.principal == principal);
             shown(wanted.filter(may_see))
         };
-        parallel::long(&caller.asker(), || replica.with_state(list)).await
+        let grants = parallel::long(&caller.asker(), || replica.with_state(list)).await?;
+        Ok(wire::ListGrantsResponse { grants })
     }
 }
 

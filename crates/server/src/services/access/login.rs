@@ -91,10 +91,10 @@ impl LoginService for LoginApi {
 }
 
 impl AccessApi {
-    pub(super) async fn issuers(
+    pub(super) async fn list_issuers(
         &self,
         caller: &Caller,
-        asked: &wire::ListIssuersRequest,
+        asked: wire::ListIssuersRequest,
     ) -> Result<wire::ListIssuersResponse, ServiceError> {
         let mut page = Page::of(convert::page_size(asked.page_size)?);
         let replica = self.0.read(caller, Linearizable).await?;
@@ -117,7 +117,7 @@ impl AccessApi {
         Ok(wire::ListIssuersResponse { issuers })
     }
 
-    pub(super) async fn refresh(
+    pub(super) async fn refresh_issuer(
         &self,
         caller: &Caller,
         asked: wire::RefreshIssuerRequest,
@@ -149,10 +149,10 @@ impl AccessApi {
             .with_state(|state| shown(state, &issuer)))
     }
 
-    pub(super) async fn draw(
+    pub(super) async fn draw_credential(
         &self,
         caller: &Caller,
-        asked: &wire::DrawCredentialRequest,
+        asked: wire::DrawCredentialRequest,
     ) -> Result<wire::DrawCredentialResponse, ServiceError> {
         let principal = convert::principal(&asked.principal)?;
         let scope: Scope = asked

@@ -12,6 +12,7 @@ use super::{convert, page_token};
 use crate::callers::{Caller, parallel};
 use crate::context::NodeContext;
 use crate::error::{PageTokenError, ServiceError};
+use crate::services::frames::frames;
 use conclave_core::access::{ApprovalStep, ConsoleStep};
 use conclave_core::limits::SIGNATURE_BYTES_MAX;
 use conclave_core::refusal::Malformation;
@@ -20,22 +21,143 @@ use conclave_core::{
     Access, Act, Call, Change, Forbidden, KeyringName, PrincipalName, ProposalId, Refusal,
     Revision, Rule, RulesChange, Scope, Standing, State, Target, Written,
 };
+use conclave_proto::v1 as wire;
 use conclave_proto::v1::ReadConsistency::Linearizable;
-use conclave_proto::v1::{self as wire, access_service_server::AccessService};
-use futures::TryFutureExt as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
 use std::net::IpAddr;
 use std::sync::Arc;
-use tonic::{Request, Response, Status};
 
 /// Stands for the list in its page tokens. All filters have the same order.
 const RULES: [u8; 16] = *b"the access rules";
 
 pub(crate) struct AccessApi(pub(crate) Arc<NodeContext>);
 
+conclave_proto::for_each_call!(access, frames for AccessApi.0 by NodeContext::admit);
+
 impl AccessApi {
-    async fn change(
+    async fn list_rules(
+        &self,
+        caller: &Caller,
+        asked: wire::ListRulesRequest,
+    ) -> Result<wire::ListRulesResponse, ServiceError> {
+        let replica = self
+            .0
+            .read(caller, convert::consistency(asked.consistency)?)
+            .await?;
+        let page = || replica.with_state(|state| list(state, caller, &asked));
+        let page = parallel::long(&caller.asker(), page).await??;
+        if asked.wait_for_regions {
+            // In a standby, only home knows of the other regions.
+            let here = |_| ready(Ok(wire::ListRulesResponse::default()));
+            let at_home = self
+                .0
+                .here_or_at_home((caller, "list_rules"), asked.clone(), here);
+            at_home.await?;
+            // Only somebody who sees the keyring's rules may learn who has the keyring.
+            let keyring = KeyringName::new(&asked.keyring)
+                .ok()
+                .filter(|_| page.revision > 0);
+            let extent = keyring.map_or(Extent::Scope(Scope::All), Extent::keyring);
+            let waited = self.0.await_regions(caller, &extent).await;
+            waited.map_err(ServiceError::of_read)?;
+        }
+        Ok(page)
+    }
+
+    async fn test_access(
+        &self,
+        caller: &Caller,
+        asked: wire::TestAccessRequest,
+    ) -> Result<wire::TestAccessResponse, ServiceError> {
+        let replica = self.0.read(caller, Linearizable).await?;
+        replica.with_state(|state| test(state, caller, asked))
+    }
+
+    async fn who_am_i(
+        &self,
+        caller: &Caller,
+        _: wire::WhoAmIRequest,
+    ) -> Result<wire::WhoAmIResponse, ServiceError> {
+        // Callers use this call to find out whether the cluster serves.
+        let replica = self.0.read(caller, Linearizable).await?;
+        Ok(wire::WhoAmIResponse {
+            principal: caller.principal.to_string(),
+            grants: replica.with_state(|state| {
+                grants::shown(
+                    state
+                        .access()
+                        .side_of(&caller.reads(state))
+                        .of(&caller.principal),
+                )
+            }),
+        })
+    }
+
+    async fn list_proposals(
+        &self,
+        caller: &Caller,
+        asked: wire::ListProposalsRequest,
+    ) -> Result<wire::ListProposalsResponse, ServiceError> {
+        let mut page = Page::of(convert::page_size(asked.page_size)?);
+        let replica = self.0.read(caller, Linearizable).await?;
+        let fill = |state: &State| {
+            for (id, proposal) in state.proposals_for(&caller.principal) {
+                if id.0 >= asked.start && !page.is_full() {
+                    page.push(proposals::shown(
+                        state,
+                        id,
+                        proposal,
+                        self.0.settings().this_member().page(),
+                    ));
+                }
+            }
+        };
+        parallel::long(&caller.asker(), || replica.with_state(fill)).await?;
+        Ok(wire::ListProposalsResponse {
+            proposals: page.entries,
+        })
+    }
+
+    async fn approve(
+        &self,
+        caller: &Caller,
+        asked: wire::ApproveRequest,
+    ) -> Result<wire::ApproveResponse, ServiceError> {
+        let signature = convert::approval_signature(asked.signature.unwrap_or_default());
+        let step = ApprovalStep::Approve(ProposalId(asked.proposal_id), signature.into());
+        if !step.is_bounded() {
+            return Err(ServiceError::invalid(
+                "signature",
+                format!("may have at most {SIGNATURE_BYTES_MAX} bytes"),
+            ));
+        }
+        let done = self.0.write(caller, Change::Approval(step)).await? == Written::Approved;
+        Ok(wire::ApproveResponse { done })
+    }
+
+    async fn withdraw_proposal(
+        &self,
+        caller: &Caller,
+        asked: wire::WithdrawProposalRequest,
+    ) -> Result<wire::WithdrawProposalResponse, ServiceError> {
+        let step = ApprovalStep::Withdraw(ProposalId(asked.proposal_id));
+        self.0.write(caller, Change::Approval(step)).await?;
+        Ok(wire::WithdrawProposalResponse {})
+    }
+
+    async fn sign_out(
+        &self,
+        caller: &Caller,
+        asked: wire::SignOutRequest,
+    ) -> Result<wire::SignOutResponse, ServiceError> {
+        let everywhere = asked.everywhere;
+        let change = Change::Console(ConsoleStep::SignOut { everywhere });
+        self.0.write(caller, change).await?;
+        Ok(wire::SignOutResponse {})
+    }
+
+    async fn change_rules(
         &self,
         caller: &Caller,
         asked: wire::ChangeRulesRequest,
@@ -51,258 +173,6 @@ impl AccessApi {
         }
         self.0.write(caller, Change::Rules(change)).await?;
         Ok(wire::ChangeRulesResponse {})
-    }
-}
-
-#[tonic::async_trait]
-impl AccessService for AccessApi {
-    async fn change_rules(
-        &self,
-        request: Request<wire::ChangeRulesRequest>,
-    ) -> Result<Response<wire::ChangeRulesResponse>, Status> {
-        let caller = self.0.admit(&request)?;
-        let (call, here) = ((&caller, "change_rules"), |it| self.change(&caller, it));
-        let answer = self.0.here_or_at_home(call, request.into_inner(), here);
-        Ok(Response::new(answer.await?))
-    }
-
-    async fn list_rules(
-        &self,
-        request: Request<wire::ListRulesRequest>,
-    ) -> Result<Response<wire::ListRulesResponse>, Status> {
-        let caller = self.0.admit(&request)?;
-        let asked = request.into_inner();
-        let replica = self
-            .0
-            .read(&caller, convert::consistency(asked.consistency)?)
-            .await?;
-        let page = || replica.with_state(|state| list(state, &caller, &asked));
-        let page = parallel::long(&caller.asker(), page).await??;
-        if asked.wait_for_regions {
-            // In a standby, only home knows of the other regions.
-            let here = |_| ready(Ok(wire::ListRulesResponse::default()));
-            let at_home = self
-                .0
-                .here_or_at_home((&caller, "list_rules"), asked.clone(), here);
-            at_home.await?;
-            // Only somebody who sees the keyring's rules may learn who has the keyring.
-            let keyring = KeyringName::new(&asked.keyring)
-                .ok()
-                .filter(|_| page.revision > 0);
-            let extent = keyring.map_or(Extent::Scope(Scope::All), Extent::keyring);
-            let waited = self.0.await_regions(&caller, &extent).await;
-            waited.map_err(ServiceError::of_read)?;
-        }
-        Ok(Response::new(page))
-    }
-
-    async fn test_access(
-        &self,
-        request: Request<wire::TestAccessRequest>,
-    ) -> Result<Response<wire::TestAccessResponse>, Status> {
-        let caller = self.0.admit(&request)?;
-        let replica = self.0.read(&caller, Linearizable).await?;
-        Ok(Response::new(replica.with_state(|state| {
-            test(state, &caller, request.into_inner())
-        })?))
-    }
-
-    async fn who_am_i(
-        &self,
-        request: Request<wire::WhoAmIRequest>,
-    ) -> Result<Response<wire::WhoAmIResponse>, Status> {
-        let caller = self.0.admit(&request)?;
-        // Callers use this call to find out whether the cluster serves.
-        let replica = self.0.read(&caller, Linearizable).await?;
-        Ok(Response::new(wire::WhoAmIResponse {
-            principal: caller.principal.to_string(),
-            grants: replica.with_state(|state| {
-                grants::shown(
-                    state
-                        .access()
-                        .side_of(&caller.reads(state))
-                        .of(&caller.principal),
-                )
-            }),
-        }))
-    }
-
-    async fn grant(
-        &self,
-        request: Request<wire::GrantRequest>,
-    ) -> Result<Response<wire::GrantResponse>, Status> {
-        let caller = self.0.admit(&request)?;
-        let here = |it: wire::GrantRequest| {
-            let added = self.add_grant(&caller, it.grant);
-            added.map_ok(|()| wire::GrantResponse {})
-        };
-        let answer = self
-            .0
-            .here_or_at_home((&caller, "grant"), request.into_inner(), here);
-        Ok(Response::new(answer.await?))
-    }
-
-    async fn revoke(
-        &self,
-        request: Request<wire::RevokeRequest>,
-    ) -> Result<Response<wire::RevokeResponse>, Status> {
-        let caller = self.0.admit(&request)?;
-        let here = |it: wire::RevokeRequest| {
-            let removed = self.remove_grant(&caller, it.grant);
-            removed.map_ok(|()| wire::RevokeResponse {})
-        };
-        let answer = self
-            .0
-            .here_or_at_home((&caller, "revoke"), request.into_inner(), here);
-        Ok(Response::new(answer.await?))
-    }
-
-    async fn list_grants(
-        &self,
-        request: Request<wire::ListGrantsRequest>,
-    ) -> Result<Response<wire::ListGrantsResponse>, Status> {
-        let caller = self.0.admit(&request)?;
-        let grants = self.grants(&caller, request.get_ref()).await?;
-        Ok(Response::new(wire::ListGrantsResponse { grants }))
-    }
-
-    async fn list_proposals(
-        &self,
-        request: Request<wire::ListProposalsRequest>,
-    ) -> Result<Response<wire::ListProposalsResponse>, Status> {
-        let caller = self.0.admit(&request)?;
-        let asked = request.into_inner();
-        let mut page = Page::of(convert::page_size(asked.page_size)?);
-        let replica = self.0.read(&caller, Linearizable).await?;
-        let fill = |state: &State| {
-            for (id, proposal) in state.proposals_for(&caller.principal) {
-                if id.0 >= asked.start && !page.is_full() {
-                    page.push(proposals::shown(
-                        state,
-                        id,
-                        proposal,
-                        self.0.settings().this_member().page(),
-                    ));
-                }
-            }
-        };
-        parallel::long(&caller.asker(), || replica.with_state(fill)).await?;
-        Ok(Response::new(wire::ListProposalsResponse {
-            proposals: page.entries,
-        }))
-    }
-
-    async fn approve(
-        &self,
-        request: Request<wire::ApproveRequest>,
-    ) -> Result<Response<wire::ApproveResponse>, Status> {
-        let caller = self.0.admit(&request)?;
-        let asked = request.into_inner();
-        let signature = convert::approval_signature(asked.signature.unwrap_or_default());
-        let step = ApprovalStep::Approve(ProposalId(asked.proposal_id), signature.into());
-        if !step.is_bounded() {
-            return Err(ServiceError::invalid(
-                "signature",
-                format!("may have at most {SIGNATURE_BYTES_MAX} bytes"),
-            )
-            .into());
-        }
-        let done = self.0.write(&caller, Change::Approval(step)).await? == Written::Approved;
-        Ok(Response::new(wire::ApproveResponse { done }))
-    }
-
-    async fn withdraw_proposal(
-        &self,
-        request: Request<wire::WithdrawProposalRequest>,
-    ) -> Result<Response<wire::WithdrawProposalResponse>, Status> {
-        let caller = self.0.admit(&request)?;
-        let step = ApprovalStep::Withdraw(ProposalId(request.into_inner().proposal_id));
-        self.0.write(&caller, Change::Approval(step)).await?;
-        Ok(Response::new(wire::WithdrawProposalResponse {}))
-    }
-
-    async fn list_issuers(
-        &self,
-        request: Request<wire::ListIssuersRequest>,
-    ) -> Result<Response<wire::ListIssuersResponse>, Status> {
-        let caller = self.0.admit(&request)?;
-        Ok(Response::new(
-            self.issuers(&caller, request.get_ref()).await?,
-        ))
-    }
-
-    async fn refresh_issuer(
-        &self,
-        request: Request<wire::RefreshIssuerRequest>,
-    ) -> Result<Response<wire::Issuer>, Status> {
-        let caller = self.0.admit(&request)?;
-        let (call, here) = ((&caller, "refresh_issuer"), |it| self.refresh(&caller, it));
-        let answer = self.0.here_or_at_home(call, request.into_inner(), here);
-        Ok(Response::new(answer.await?))
-    }
-
-    async fn draw_credential(
-        &self,
-        request: Request<wire::DrawCredentialRequest>,
-    ) -> Result<Response<wire::DrawCredentialResponse>, Status> {
-        let caller = self.0.admit(&request)?;
-        let (call, asked) = ((&caller, "draw_credential"), request.get_ref());
-        let here = |_| self.draw(&caller, asked);
-        let answer = self.0.here_or_at_home(call, asked.clone(), here);
-        Ok(Response::new(answer.await?))
-    }
-
-    async fn invite_passkey(
-        &self,
-        request: Request<wire::InvitePasskeyRequest>,
-    ) -> Result<Response<wire::InvitePasskeyResponse>, Status> {
-        let caller = self.0.admit(&request)?;
-        Ok(Response::new(
-            self.invite(&caller, request.get_ref()).await?,
-        ))
-    }
-
-    async fn renew_passkey(
-        &self,
-        request: Request<wire::RenewPasskeyRequest>,
-    ) -> Result<Response<wire::RenewPasskeyResponse>, Status> {
-        let (caller, passkey) = (self.0.admit(&request)?, request.into_inner().fingerprint);
-        self.change_passkey(&caller, ConsoleStep::Renew { passkey })
-            .await?;
-        Ok(Response::new(wire::RenewPasskeyResponse {}))
-    }
-
-    async fn list_passkeys(
-        &self,
-        request: Request<wire::ListPasskeysRequest>,
-    ) -> Result<Response<wire::ListPasskeysResponse>, Status> {
-        let caller = self.0.admit(&request)?;
-        Ok(Response::new(
-            self.passkeys(&caller, request.get_ref()).await?,
-        ))
-    }
-
-    async fn revoke_passkeys(
-        &self,
-        request: Request<wire::RevokePasskeysRequest>,
-    ) -> Result<Response<wire::RevokePasskeysResponse>, Status> {
-        let caller = self.0.admit(&request)?;
-        self.end_passkeys(&caller, request.into_inner()).await?;
-        Ok(Response::new(wire::RevokePasskeysResponse {}))
-    }
-
-    async fn sign_out(
-        &self,
-        request: Request<wire::SignOutRequest>,
-    ) -> Result<Response<wire::SignOutResponse>, Status> {
-        let (caller, everywhere) = (self.0.admit(&request)?, request.get_ref().everywhere);
-        self.0
-            .write(
-                &caller,
-                Change::Console(ConsoleStep::SignOut { everywhere }),
-            )
-            .await?;
-        Ok(Response::new(wire::SignOutResponse {}))
     }
 }
 

@@ -19,10 +19,10 @@ use zeroize::Zeroizing;
 const EVERYBODY: &str = "*";
 
 impl AccessApi {
-    pub(super) async fn invite(
+    pub(super) async fn invite_passkey(
         &self,
         caller: &Caller,
-        asked: &wire::InvitePasskeyRequest,
+        asked: wire::InvitePasskeyRequest,
     ) -> Result<wire::InvitePasskeyResponse, ServiceError> {
         let code = asked
             .code_hash
@@ -37,10 +37,10 @@ impl AccessApi {
         })
     }
 
-    pub(super) async fn passkeys(
+    pub(super) async fn list_passkeys(
         &self,
         caller: &Caller,
-        asked: &wire::ListPasskeysRequest,
+        asked: wire::ListPasskeysRequest,
     ) -> Result<wire::ListPasskeysResponse, ServiceError> {
         let owner = match asked.principal.as_str() {
             EVERYBODY => None,
@@ -74,11 +74,11 @@ impl AccessApi {
         })
     }
 
-    pub(super) async fn end_passkeys(
+    pub(super) async fn revoke_passkeys(
         &self,
         caller: &Caller,
         asked: wire::RevokePasskeysRequest,
-    ) -> Result<(), ServiceError> {
+    ) -> Result<wire::RevokePasskeysResponse, ServiceError> {
         let principal =
             optional_principal(&asked.principal)?.unwrap_or_else(|| caller.principal.clone());
         let (is_own, passkey) = (
@@ -90,14 +90,22 @@ impl AccessApi {
             passkey,
             is_own,
         };
-        self.change_passkey(caller, step).await
+        self.change_passkey(caller, step).await?;
+        Ok(wire::RevokePasskeysResponse {})
     }
 
-    pub(super) async fn change_passkey(
+    pub(super) async fn renew_passkey(
         &self,
         caller: &Caller,
-        step: ConsoleStep,
-    ) -> Result<(), ServiceError> {
+        asked: wire::RenewPasskeyRequest,
+    ) -> Result<wire::RenewPasskeyResponse, ServiceError> {
+        let passkey = asked.fingerprint;
+        self.change_passkey(caller, ConsoleStep::Renew { passkey })
+            .await?;
+        Ok(wire::RenewPasskeyResponse {})
+    }
+
+    async fn change_passkey(&self, caller: &Caller, step: ConsoleStep) -> Result<(), ServiceError> {
         if !step.is_bounded() {
             return Err(ServiceError::invalid(
                 "fingerprint",

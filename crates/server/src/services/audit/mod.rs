@@ -13,10 +13,11 @@ use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::limits::{DEADLINE_DEFAULT, RECORDS_EXAMINED_PER_PAGE, TAIL_POLL};
 use crate::material::LogToSign;
+use crate::services::frames::frames;
 use conclave_core::limits::FORGOTTEN_RECORDS_MAX;
 use conclave_core::refusal::Malformation;
 use conclave_core::{Act, AuditSequence, Change, Refusal, Target};
-use conclave_proto::v1::{self as wire, audit_service_server::AuditService};
+use conclave_proto::v1 as wire;
 use conclave_raft::Replica;
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -29,18 +30,6 @@ const RECORDS_AT_ONCE: u64 = 100;
 const TAIL_AHEAD: usize = 100;
 
 pub(crate) struct AuditApi(pub(crate) Arc<NodeContext>);
-
-impl AuditApi {
-    async fn reader(
-        &self,
-        caller: &Caller,
-        consistency: wire::ReadConsistency,
-    ) -> Result<Replica, ServiceError> {
-        let replica = self.0.read(caller, consistency).await?;
-        check(&replica, caller)?;
-        Ok(replica)
-    }
-}
 
 fn check(replica: &Replica, caller: &Caller) -> Result<(), ServiceError> {
     replica.with_state(|state| caller.may(state, Act::ReadAudit, Target::CLUSTER))
@@ -186,20 +175,39 @@ async fn tail(
     }
 }
 
-#[tonic::async_trait]
-impl AuditService for AuditApi {
+conclave_proto::for_each_call!(audit, frames for AuditApi.0 by NodeContext::admit {
+    type TailStream = ReceiverStream<Result<wire::AuditEntry, Status>>;
+
+    async fn tail(
+        &self,
+        request: Request<wire::TailAuditRequest>,
+    ) -> Result<Response<Self::TailStream>, Status> {
+        let caller = self.0.admit(&request)?;
+        let certified = Certified::of(&request);
+        let asked = request.into_inner();
+        let replica = self
+            .reader(&caller, wire::ReadConsistency::Linearizable)
+            .await?;
+        let size = replica.with_state(|state| state.audit().size());
+        let start = if asked.from_end { size } else { asked.start };
+        let (entries, stream) = mpsc::channel(TAIL_AHEAD);
+        tokio::spawn(tail(self.0.clone(), caller, certified, start, entries));
+        Ok(Response::new(ReceiverStream::new(stream)))
+    }
+});
+
+impl AuditApi {
     async fn list(
         &self,
-        request: Request<wire::ListAuditRequest>,
-    ) -> Result<Response<wire::ListAuditResponse>, Status> {
-        let caller = self.0.admit(&request)?;
-        let asked = request.into_inner();
+        caller: &Caller,
+        asked: wire::ListAuditRequest,
+    ) -> Result<wire::ListAuditResponse, ServiceError> {
         let limit = convert::page_size(asked.page_size)?;
         let keyring = convert::optional_keyring(&asked.keyring)?.unwrap_or("*");
         for (field, is_set) in [("newest", asked.newest), ("only_leaves", asked.only_leaves)] {
             if is_set && keyring != "*" {
                 let rule = "cannot be used with `keyring`: leave it out, and give `start`";
-                return Err(ServiceError::invalid(field, rule).into());
+                return Err(ServiceError::invalid(field, rule));
             }
         }
         let reader = if asked.only_leaves {
@@ -209,9 +217,9 @@ impl AuditService for AuditApi {
         };
         let replica = self
             .0
-            .read(&caller, convert::consistency(asked.consistency)?)
+            .read(caller, convert::consistency(asked.consistency)?)
             .await?;
-        check(&replica, &caller).or_else(|_| {
+        check(&replica, caller).or_else(|_| {
             replica.with_state(|state| caller.may(state, Act::ReadAudit, Target::keyring(keyring)))
         })?;
         let size = replica.with_state(|state| state.audit().size());
@@ -232,41 +240,21 @@ impl AuditService for AuditApi {
             .log_readers
             .run(&caller.asker(), (&replica, first), page)
             .await?;
-        Ok(Response::new(wire::ListAuditResponse {
+        Ok(wire::ListAuditResponse {
             entries: page.entries,
             size,
             next,
-        }))
-    }
-
-    type TailStream = ReceiverStream<Result<wire::AuditEntry, Status>>;
-
-    async fn tail(
-        &self,
-        request: Request<wire::TailAuditRequest>,
-    ) -> Result<Response<Self::TailStream>, Status> {
-        let caller = self.0.admit(&request)?;
-        let certified = Certified::of(&request);
-        let asked = request.into_inner();
-        let replica = self
-            .reader(&caller, wire::ReadConsistency::Linearizable)
-            .await?;
-        let size = replica.with_state(|state| state.audit().size());
-        let start = if asked.from_end { size } else { asked.start };
-        let (entries, stream) = mpsc::channel(TAIL_AHEAD);
-        tokio::spawn(tail(self.0.clone(), caller, certified, start, entries));
-        Ok(Response::new(ReceiverStream::new(stream)))
+        })
     }
 
     async fn prove_records(
         &self,
-        request: Request<wire::ProveRecordsRequest>,
-    ) -> Result<Response<wire::RecordProofs>, Status> {
-        let caller = self.0.admit(&request)?;
-        let asked = request.into_inner();
+        caller: &Caller,
+        asked: wire::ProveRecordsRequest,
+    ) -> Result<wire::RecordProofs, ServiceError> {
         let records = proofs::records(&asked.sequences)?;
         let replica = self
-            .reader(&caller, convert::consistency(asked.consistency)?)
+            .reader(caller, convert::consistency(asked.consistency)?)
             .await?;
         let signer = self.0.signer(&replica, caller.deadline).await?;
         let proofs = || proofs::prove(&signer, &replica, &records);
@@ -276,47 +264,56 @@ impl AuditService for AuditApi {
             .log_readers
             .run(&caller.asker(), (&replica, first), proofs)
             .await?;
-        Ok(Response::new(proofs))
+        Ok(proofs)
     }
 
     async fn forget_personal_data(
         &self,
-        request: Request<wire::ForgetPersonalDataRequest>,
-    ) -> Result<Response<wire::ForgetPersonalDataResponse>, Status> {
-        let caller = self.0.admit(&request)?;
-        let sequences = request.into_inner().sequences;
+        caller: &Caller,
+        asked: wire::ForgetPersonalDataRequest,
+    ) -> Result<wire::ForgetPersonalDataResponse, ServiceError> {
+        let sequences = asked.sequences;
         // `apply` checks this, too. But a refusal for a missing role would take the whole list into the log.
         if sequences.len() > FORGOTTEN_RECORDS_MAX {
             let refusal = Refusal::Malformed(Malformation::ForgottenRecords);
-            return Err(ServiceError::from(refusal).into());
+            return Err(ServiceError::from(refusal));
         }
         let records = sequences.into_iter().map(AuditSequence).collect();
         let change = Change::ForgetPersonalData { records };
-        self.0.write(&caller, change).await?;
-        Ok(Response::new(wire::ForgetPersonalDataResponse {}))
+        self.0.write(caller, change).await?;
+        Ok(wire::ForgetPersonalDataResponse {})
     }
 
     async fn root(
         &self,
-        request: Request<wire::AuditRootRequest>,
-    ) -> Result<Response<wire::AuditRoot>, Status> {
-        let caller = self.0.admit(&request)?;
-        let asked = request.into_inner();
+        caller: &Caller,
+        asked: wire::AuditRootRequest,
+    ) -> Result<wire::AuditRoot, ServiceError> {
         let replica = self
-            .reader(&caller, convert::consistency(asked.consistency)?)
+            .reader(caller, convert::consistency(asked.consistency)?)
             .await?;
         let log = replica.with_state(LogToSign::of);
         let (size, root) = (log.tree.size(), log.tree.root());
         let signer = self.0.signer(&replica, caller.deadline).await;
         let notes = signer.and_then(|it| Ok((it.succession(&log)?, it.checkpoint(size, &root))));
         let (succession, checkpoint) = notes.unwrap_or((log.succession, String::new()));
-        Ok(Response::new(wire::AuditRoot {
+        Ok(wire::AuditRoot {
             size,
             root_hash: root.to_vec(),
             applied_index: replica.status().applied,
             checkpoint,
             verifier_key: log.verifier_key,
             succession,
-        }))
+        })
+    }
+
+    async fn reader(
+        &self,
+        caller: &Caller,
+        consistency: wire::ReadConsistency,
+    ) -> Result<Replica, ServiceError> {
+        let replica = self.0.read(caller, consistency).await?;
+        check(&replica, caller)?;
+        Ok(replica)
     }
 }

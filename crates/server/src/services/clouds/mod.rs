@@ -8,67 +8,66 @@ use crate::callers::{Caller, Rate, parallel};
 use crate::context::NodeContext;
 use crate::error::{PageTokenError, ServiceError};
 use crate::limits::{KEYS_EXAMINED_PER_PAGE, LARGE_BYTES, REPORT_BURST, REPORT_INTERVAL};
+use crate::services::frames::frames;
 use conclave_core::clouds::{CloudStep, Difference, Order, Report, Wanted};
 use conclave_core::limits::{CLOUD_REPORT_KEYS_MAX, CLOUD_VERSIONS_MAX};
 use conclave_core::{
     Act, Change, KeyName, Later, PrincipalName, Refusal, Revision, State, Target, sha256,
 };
+use conclave_proto::v1 as wire;
 use conclave_proto::v1::ReadConsistency::Linearizable;
-use conclave_proto::v1::{self as wire, cloud_service_server::CloudService};
 use prost::Message as _;
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 use tokio::time::Instant;
-use tonic::{Request, Response, Status};
 
 pub(crate) struct CloudApi {
     context: Arc<NodeContext>,
     large_reports: Rate<PrincipalName>,
 }
 
-#[tonic::async_trait]
-impl CloudService for CloudApi {
+conclave_proto::for_each_call!(cloud, frames for CloudApi.context by NodeContext::admit);
+
+impl CloudApi {
     async fn add_cloud_target(
         &self,
-        request: Request<wire::AddCloudTargetRequest>,
-    ) -> Result<Response<wire::AddCloudTargetResponse>, Status> {
-        let caller = self.context.admit(&request)?;
-        let asked = request.into_inner().target.unwrap_or_default();
+        caller: &Caller,
+        asked: wire::AddCloudTargetRequest,
+    ) -> Result<wire::AddCloudTargetResponse, ServiceError> {
+        let asked = asked.target.unwrap_or_default();
         self.take(
-            &caller,
+            caller,
             CloudStep::AddTarget(target_name(&asked.name)?, forms::target(asked)?),
         )
         .await?;
-        Ok(Response::new(wire::AddCloudTargetResponse {}))
+        Ok(wire::AddCloudTargetResponse {})
     }
 
     async fn remove_cloud_target(
         &self,
-        request: Request<wire::RemoveCloudTargetRequest>,
-    ) -> Result<Response<wire::RemoveCloudTargetResponse>, Status> {
-        let caller = self.context.admit(&request)?;
-        let asked = request.into_inner();
+        caller: &Caller,
+        asked: wire::RemoveCloudTargetRequest,
+    ) -> Result<wire::RemoveCloudTargetResponse, ServiceError> {
         let (target, force) = (target_name(&asked.target)?, asked.force);
-        self.take(&caller, CloudStep::RemoveTarget { target, force })
+        self.take(caller, CloudStep::RemoveTarget { target, force })
             .await?;
-        Ok(Response::new(wire::RemoveCloudTargetResponse {}))
+        Ok(wire::RemoveCloudTargetResponse {})
     }
 
     async fn list_cloud_targets(
         &self,
-        request: Request<wire::ListCloudTargetsRequest>,
-    ) -> Result<Response<wire::ListCloudTargetsResponse>, Status> {
-        let caller = self.context.admit(&request)?;
-        let asked = request.into_inner();
+        caller: &Caller,
+        asked: wire::ListCloudTargetsRequest,
+    ) -> Result<wire::ListCloudTargetsResponse, ServiceError> {
         let keyring = convert::optional_keyring(&asked.keyring)?;
         let replica = self
             .context
-            .read(&caller, convert::consistency(asked.consistency)?)
+            .read(caller, convert::consistency(asked.consistency)?)
             .await?;
         let mut page = Page::of(usize::MAX);
         let fill = |state: &State| {
-            keyring.map_or(Ok(()), |it| may_see(state, &caller, it))?;
+            keyring.map_or(Ok(()), |it| may_see(state, caller, it))?;
             let now = caller.reads(state).time;
             for (name, at) in state
                 .clouds()
@@ -78,7 +77,7 @@ impl CloudService for CloudApi {
                 let own = name.keyring_str();
                 if !page.is_full()
                     && keyring.is_none_or(|it| it == own)
-                    && may_see(state, &caller, own).is_ok()
+                    && may_see(state, caller, own).is_ok()
                 {
                     page.push(forms::status(name, at, now));
                 }
@@ -86,31 +85,29 @@ impl CloudService for CloudApi {
             Ok::<_, ServiceError>(())
         };
         parallel::long(&caller.asker(), || replica.with_state(fill)).await??;
-        Ok(Response::new(wire::ListCloudTargetsResponse {
+        Ok(wire::ListCloudTargetsResponse {
             targets: page.entries,
-        }))
+        })
     }
 
     async fn list_cloud_keys(
         &self,
-        request: Request<wire::ListCloudKeysRequest>,
-    ) -> Result<Response<wire::ListCloudKeysResponse>, Status> {
-        let caller = self.context.admit(&request)?;
-        let asked = request.into_inner();
+        caller: &Caller,
+        asked: wire::ListCloudKeysRequest,
+    ) -> Result<wire::ListCloudKeysResponse, ServiceError> {
         let replica = self
             .context
-            .read(&caller, convert::consistency(asked.consistency)?)
+            .read(caller, convert::consistency(asked.consistency)?)
             .await?;
-        let page = || replica.with_state(|state| keys(state, &caller, &asked));
-        Ok(Response::new(parallel::long(&caller.asker(), page).await??))
+        let page = || replica.with_state(|state| keys(state, caller, &asked));
+        parallel::long(&caller.asker(), page).await?
     }
 
     async fn order_copy(
         &self,
-        request: Request<wire::OrderCopyRequest>,
-    ) -> Result<Response<wire::OrderCopyResponse>, Status> {
-        let caller = self.context.admit(&request)?;
-        let asked = request.into_inner();
+        caller: &Caller,
+        asked: wire::OrderCopyRequest,
+    ) -> Result<wire::OrderCopyResponse, ServiceError> {
         let mut order = Order {
             key: convert::key_name(&asked.key)?,
             version: convert::version(asked.version),
@@ -124,16 +121,16 @@ impl CloudService for CloudApi {
         if self
             .context
             .authorise(
-                &caller,
+                caller,
                 &Change::Cloud(CloudStep::Order(order.clone()).into()),
             )
             .await?
             .is_some()
         {
-            return Ok(Response::new(wire::OrderCopyResponse {}));
+            return Ok(wire::OrderCopyResponse {});
         }
         self.context
-            .read(&caller, Linearizable)
+            .read(caller, Linearizable)
             .await?
             .with_state(|state| {
                 order.place = state
@@ -150,16 +147,15 @@ impl CloudService for CloudApi {
                     order.again = copy.lost(target, key, order.version);
                 }
             });
-        self.take(&caller, CloudStep::Order(order)).await?;
-        Ok(Response::new(wire::OrderCopyResponse {}))
+        self.take(caller, CloudStep::Order(order)).await?;
+        Ok(wire::OrderCopyResponse {})
     }
 
     async fn report_cloud(
         &self,
-        request: Request<wire::ReportCloudRequest>,
-    ) -> Result<Response<wire::ReportCloudResponse>, Status> {
-        let caller = self.context.admit(&request)?;
-        let asked = request.into_inner();
+        caller: &Caller,
+        asked: wire::ReportCloudRequest,
+    ) -> Result<wire::ReportCloudResponse, ServiceError> {
         let target = target_name(&asked.target)?;
         let is_large = asked.encoded_len() > LARGE_BYTES;
         let empty = Report {
@@ -173,7 +169,7 @@ impl CloudService for CloudApi {
         // A refusal travels through the log with its change, so this change must be small.
         self.context
             .authorise(
-                &caller,
+                caller,
                 &Change::Cloud(CloudStep::Report(empty.clone()).into()),
             )
             .await?;
@@ -195,17 +191,15 @@ impl CloudService for CloudApi {
             let rule = format!(
                 "a report has at most {CLOUD_REPORT_KEYS_MAX} different keys, and short texts in printable ASCII"
             );
-            return Err(ServiceError::invalid("copies", rule).into());
+            return Err(ServiceError::invalid("copies", rule));
         }
         if is_large {
-            self.pace(&caller).await?;
+            self.pace(caller).await?;
         }
-        self.take(&caller, step).await?;
-        Ok(Response::new(wire::ReportCloudResponse {}))
+        self.take(caller, step).await?;
+        Ok(wire::ReportCloudResponse {})
     }
-}
 
-impl CloudApi {
     pub(crate) fn new(context: Arc<NodeContext>) -> Self {
         Self {
             context,

@@ -11,7 +11,9 @@ use crate::material::LogToSign;
 use conclave_backup::{Manifest, Packer, SETTINGS_ROW};
 use conclave_core::custody::{Backup, BackupStep};
 use conclave_core::{Act, Change, Feature, Refusal, State, Table, Target};
-use conclave_proto::v1::{BackupPiece, TakeBackupRequest};
+use conclave_proto::v1::{
+    BackupPiece, ConfirmBackupRequest, ConfirmBackupResponse, TakeBackupRequest,
+};
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -57,11 +59,11 @@ impl ClusterApi {
         Ok(ReceiverStream::new(stream))
     }
 
-    pub(super) async fn confirm(
+    pub(super) async fn confirm_backup(
         &self,
         caller: &Caller,
-        manifest: &str,
-    ) -> Result<(), ServiceError> {
+        asked: ConfirmBackupRequest,
+    ) -> Result<ConfirmBackupResponse, ServiceError> {
         let change = |backup| Change::Backup(BackupStep::Confirm(backup));
         self.0.authorise(caller, &change(Backup::default())).await?;
         let key = self
@@ -69,12 +71,12 @@ impl ClusterApi {
             .replica
             .get()?
             .with_state(|state| state.custodians().audit_keys());
-        let manifest = Manifest::verify(&key.ok_or(ServiceError::NoCustody)?, manifest);
+        let manifest = Manifest::verify(&key.ok_or(ServiceError::NoCustody)?, &asked.manifest);
         let manifest = manifest.map_err(|why| ServiceError::invalid("manifest", why))?;
         self.0
             .write(caller, change(manifest.backup))
             .await
-            .map(drop)
+            .map(|_| ConfirmBackupResponse {})
     }
 }
 

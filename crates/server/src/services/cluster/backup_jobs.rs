@@ -18,9 +18,10 @@ use conclave_core::{
 use conclave_proto::v1 as wire;
 
 impl ClusterApi {
-    pub(super) async fn backup_identity(
+    pub(super) async fn get_backup_identity(
         &self,
         caller: &Caller,
+        _: wire::GetBackupIdentityRequest,
     ) -> Result<wire::BackupIdentity, ServiceError> {
         let (context, change) = (&self.0, Change::Backup(BackupStep::ReadIdentity));
         context.authorise(caller, &change).await?;
@@ -41,12 +42,11 @@ impl ClusterApi {
         })
     }
 
-    /// Returns whether the job may work.
-    pub(super) async fn report_job(
+    pub(super) async fn report_backup_job(
         &self,
         caller: &Caller,
         report: wire::ReportBackupJobRequest,
-    ) -> Result<bool, ServiceError> {
+    ) -> Result<wire::ReportBackupJobResponse, ServiceError> {
         self.check_job(caller)?;
         let id = JobId::from_slice(&report.job_id)
             .ok_or_else(|| ServiceError::invalid("job_id", "must have 16 bytes"))?;
@@ -70,14 +70,15 @@ impl ClusterApi {
         });
         let command = Command::new(self.0.config.node, Body::BackupJob { id, job });
         let outcome = commit(&self.0.replica, command, true, caller.deadline).await?;
-        Ok(matches!(outcome, Outcome::Written(Ok(_))))
+        let may_work = matches!(outcome, Outcome::Written(Ok(_)));
+        Ok(wire::ReportBackupJobResponse { may_work })
     }
 
-    pub(super) async fn confirm_erasure(
+    pub(super) async fn confirm_backup_erasure(
         &self,
         caller: &Caller,
         done: wire::ConfirmBackupErasureRequest,
-    ) -> Result<(), ServiceError> {
+    ) -> Result<wire::ConfirmBackupErasureResponse, ServiceError> {
         self.check_job(caller)?;
         let repository = done.repository.as_ref().map(destination).transpose()?;
         let repository = repository.filter(|it| it.repository.is_some());
@@ -104,7 +105,8 @@ impl ClusterApi {
                 later: Later::default(),
             }),
         }));
-        self.0.write(caller, Change::Backup(step)).await.map(drop)
+        self.0.write(caller, Change::Backup(step)).await?;
+        Ok(wire::ConfirmBackupErasureResponse {})
     }
 
     fn check_job(&self, caller: &Caller) -> Result<(), ServiceError> {

@@ -74,7 +74,7 @@ impl ClusterApi {
         member.at(&known.as_ref().unwrap_or(member).addresses())
     }
 
-    pub(super) async fn add(
+    pub(super) async fn add_member(
         &self,
         caller: &Caller,
         asked: wire::AddMemberRequest,
@@ -119,7 +119,7 @@ impl ClusterApi {
         })
     }
 
-    pub(super) async fn set_goal(
+    pub(super) async fn change_members(
         &self,
         caller: &Caller,
         asked: wire::ChangeMembersRequest,
@@ -147,11 +147,12 @@ impl ClusterApi {
         self.members_now()
     }
 
-    pub(super) async fn transfer(
+    pub(super) async fn transfer_leader(
         &self,
         caller: &Caller,
-        to: NodeId,
+        asked: wire::TransferLeaderRequest,
     ) -> Result<wire::MembersResponse, ServiceError> {
+        let to = NodeId(asked.node_id);
         self.change(caller, MemberChange::TransferLeader { to })
             .await?;
         let mut status = self.0.replica.get()?.changed();

@@ -16,36 +16,36 @@ use crate::commit::to_its_end;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::jobs::check_support;
+use crate::services::frames::frames;
 use crate::telemetry::RecentWarnings;
 use backup::Pieces;
-use conclave_core::{Act, Change, Level, NodeId, State, Target};
-use conclave_proto::v1::{self as wire, cluster_service_server::ClusterService};
+use conclave_core::{Act, Change, Level, State, Target};
+use conclave_proto::v1 as wire;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
 pub(crate) struct ClusterApi(pub(crate) Arc<NodeContext>);
 
-impl ClusterApi {
-    /// Needs no quorum, because somebody asks for the details when the cluster is in trouble.
-    async fn details(&self, caller: &Caller) -> Result<wire::NodeDetails, ServiceError> {
-        let replica = self.0.replica.get()?;
-        replica.with_state(|state| caller.may(state, Act::ReadAudit, Target::CLUSTER))?;
-        let details = || wire::NodeDetails {
-            configuration: format!("{:#?}", self.0.settings()),
-            metrics: self.0.metrics(),
-            warnings: RecentWarnings::lines(),
-        };
-        parallel::long(&caller.asker(), details).await
-    }
-}
+conclave_proto::for_each_call!(cluster, frames for ClusterApi.0 by NodeContext::admit {
+    type TakeBackupStream = Pieces;
 
-#[tonic::async_trait]
-impl ClusterService for ClusterApi {
+    async fn take_backup(
+        &self,
+        request: Request<wire::TakeBackupRequest>,
+    ) -> Result<Response<Pieces>, Status> {
+        let (caller, certified) = (self.0.admit(&request)?, Certified::of(&request));
+        Ok(Response::new(
+            self.take(caller, certified, request.into_inner()).await?,
+        ))
+    }
+});
+
+impl ClusterApi {
     async fn status(
         &self,
-        request: Request<wire::ClusterStatusRequest>,
-    ) -> Result<Response<wire::NodeStatus>, Status> {
-        let caller = self.0.admit(&request)?;
+        caller: &Caller,
+        asked: wire::ClusterStatusRequest,
+    ) -> Result<wire::NodeStatus, ServiceError> {
         let mut status = self.0.status();
         let may_see = |state: &State| caller.may(state, Act::ReadAudit, Target::CLUSTER).is_ok();
         let replica = self.0.replica.any();
@@ -69,26 +69,27 @@ impl ClusterService for ClusterApi {
                 .map(|(port, who)| format!("{}: {who}", port.as_str()))
                 .collect();
         }
-        if request.get_ref().with_details {
-            status.details = Some(self.details(&caller).await?);
+        if asked.with_details {
+            status.details = Some(self.details(caller).await?);
         }
-        Ok(Response::new(status))
+        Ok(status)
     }
 
     async fn correct_time(
         &self,
-        request: Request<wire::CorrectTimeRequest>,
-    ) -> Result<Response<wire::CorrectTimeResponse>, Status> {
-        let caller = self.0.admit(&request)?;
-        self.0.write(&caller, Change::CorrectTime).await?;
-        Ok(Response::new(wire::CorrectTimeResponse {}))
+        caller: &Caller,
+        _: wire::CorrectTimeRequest,
+    ) -> Result<wire::CorrectTimeResponse, ServiceError> {
+        self.0.write(caller, Change::CorrectTime).await?;
+        Ok(wire::CorrectTimeResponse {})
     }
 
+    #[expect(clippy::unused_async, reason = "the frame awaits each handler")]
     async fn level(
         &self,
-        request: Request<wire::LevelRequest>,
-    ) -> Result<Response<wire::LevelResponse>, Status> {
-        self.0.admit(&request)?;
+        _: &Caller,
+        _: wire::LevelRequest,
+    ) -> Result<wire::LevelResponse, ServiceError> {
         let replica = self.0.replica.get()?;
         let members = replica.members();
         let nodes = replica.levels().into_iter().map(|(id, supports)| {
@@ -99,70 +100,42 @@ impl ClusterService for ClusterApi {
                 supports: supports.map_or(0, Level::number),
             }
         });
-        Ok(Response::new(wire::LevelResponse {
+        Ok(wire::LevelResponse {
             level: replica.with_state(State::level).number(),
             nodes: nodes.collect(),
-        }))
+        })
     }
 
     async fn raise_level(
         &self,
-        request: Request<wire::RaiseLevelRequest>,
-    ) -> Result<Response<wire::RaiseLevelResponse>, Status> {
-        let caller = self.0.admit(&request)?;
+        caller: &Caller,
+        asked: wire::RaiseLevelRequest,
+    ) -> Result<wire::RaiseLevelResponse, ServiceError> {
         // `apply` refuses 0 like the first level: it is never the next one.
-        let to = Level::new(request.get_ref().level).unwrap_or_default();
+        let to = Level::new(asked.level).unwrap_or_default();
         let change = Change::RaiseLevel { to };
-        if self.0.authorise(&caller, &change).await?.is_none() {
+        if self.0.authorise(caller, &change).await?.is_none() {
             check_support(&self.0.replica.get()?, to)?;
-            self.0.write(&caller, change).await?;
+            self.0.write(caller, change).await?;
         }
-        Ok(Response::new(wire::RaiseLevelResponse {}))
+        Ok(wire::RaiseLevelResponse {})
     }
 
+    #[expect(clippy::unused_async, reason = "the frame awaits each handler")]
     async fn members(
         &self,
-        request: Request<wire::MembersRequest>,
-    ) -> Result<Response<wire::MembersResponse>, Status> {
-        self.0.admit(&request)?;
-        Ok(Response::new(self.members_now()?))
-    }
-
-    async fn add_member(
-        &self,
-        request: Request<wire::AddMemberRequest>,
-    ) -> Result<Response<wire::AddMemberResponse>, Status> {
-        let caller = self.0.admit(&request)?;
-        Ok(Response::new(
-            self.add(&caller, request.into_inner()).await?,
-        ))
-    }
-
-    async fn change_members(
-        &self,
-        request: Request<wire::ChangeMembersRequest>,
-    ) -> Result<Response<wire::MembersResponse>, Status> {
-        let caller = self.0.admit(&request)?;
-        Ok(Response::new(
-            self.set_goal(&caller, request.into_inner()).await?,
-        ))
-    }
-
-    async fn move_members(
-        &self,
-        request: Request<wire::MoveMembersRequest>,
-    ) -> Result<Response<wire::MembersResponse>, Status> {
-        let caller = self.0.admit(&request)?;
-        Ok(Response::new(
-            self.move_to(&caller, request.into_inner()).await?,
-        ))
+        _: &Caller,
+        _: wire::MembersRequest,
+    ) -> Result<wire::MembersResponse, ServiceError> {
+        self.members_now()
     }
 
     async fn reload(
         &self,
-        request: Request<wire::ReloadRequest>,
-    ) -> Result<Response<wire::ReloadResponse>, Status> {
-        let (caller, context) = (self.0.admit(&request)?, self.0.clone());
+        caller: &Arc<Caller>,
+        _: wire::ReloadRequest,
+    ) -> Result<wire::ReloadResponse, ServiceError> {
+        let (caller, context) = (caller.clone(), self.0.clone());
         context
             .replica
             .get()?
@@ -178,64 +151,18 @@ impl ClusterService for ClusterApi {
             Ok::<_, ServiceError>(changed)
         });
         let changed = reloaded.await?.into_iter().map(str::to_owned).collect();
-        Ok(Response::new(wire::ReloadResponse { changed }))
+        Ok(wire::ReloadResponse { changed })
     }
 
-    type TakeBackupStream = Pieces;
-
-    async fn take_backup(
-        &self,
-        request: Request<wire::TakeBackupRequest>,
-    ) -> Result<Response<Pieces>, Status> {
-        let (caller, certified) = (self.0.admit(&request)?, Certified::of(&request));
-        Ok(Response::new(
-            self.take(caller, certified, request.into_inner()).await?,
-        ))
-    }
-
-    async fn confirm_backup(
-        &self,
-        request: Request<wire::ConfirmBackupRequest>,
-    ) -> Result<Response<wire::ConfirmBackupResponse>, Status> {
-        let caller = self.0.admit(&request)?;
-        self.confirm(&caller, &request.get_ref().manifest).await?;
-        Ok(Response::new(wire::ConfirmBackupResponse {}))
-    }
-
-    async fn get_backup_identity(
-        &self,
-        request: Request<wire::GetBackupIdentityRequest>,
-    ) -> Result<Response<wire::BackupIdentity>, Status> {
-        let caller = self.0.admit(&request)?;
-        Ok(Response::new(self.backup_identity(&caller).await?))
-    }
-
-    async fn report_backup_job(
-        &self,
-        request: Request<wire::ReportBackupJobRequest>,
-    ) -> Result<Response<wire::ReportBackupJobResponse>, Status> {
-        let caller = self.0.admit(&request)?;
-        let may_work = self.report_job(&caller, request.into_inner()).await?;
-        Ok(Response::new(wire::ReportBackupJobResponse { may_work }))
-    }
-
-    async fn confirm_backup_erasure(
-        &self,
-        request: Request<wire::ConfirmBackupErasureRequest>,
-    ) -> Result<Response<wire::ConfirmBackupErasureResponse>, Status> {
-        let caller = self.0.admit(&request)?;
-        self.confirm_erasure(&caller, request.into_inner()).await?;
-        Ok(Response::new(wire::ConfirmBackupErasureResponse {}))
-    }
-
-    async fn transfer_leader(
-        &self,
-        request: Request<wire::TransferLeaderRequest>,
-    ) -> Result<Response<wire::MembersResponse>, Status> {
-        let caller = self.0.admit(&request)?;
-        Ok(Response::new(
-            self.transfer(&caller, NodeId(request.get_ref().node_id))
-                .await?,
-        ))
+    /// Needs no quorum, because somebody asks for the details when the cluster is in trouble.
+    async fn details(&self, caller: &Caller) -> Result<wire::NodeDetails, ServiceError> {
+        let replica = self.0.replica.get()?;
+        replica.with_state(|state| caller.may(state, Act::ReadAudit, Target::CLUSTER))?;
+        let details = || wire::NodeDetails {
+            configuration: format!("{:#?}", self.0.settings()),
+            metrics: self.0.metrics(),
+            warnings: RecentWarnings::lines(),
+        };
+        parallel::long(&caller.asker(), details).await
     }
 }

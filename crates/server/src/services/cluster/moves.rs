@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use tokio::time::timeout;
 
 impl ClusterApi {
-    pub(super) async fn move_to(
+    pub(super) async fn move_members(
         &self,
         caller: &Caller,
         asked: wire::MoveMembersRequest,

@@ -66,7 +66,7 @@ impl CryptoApi {
             ..Default::default()
         };
         let (keys, call) = (KeyApi(self.0.clone()), (&caller, "create_key"));
-        let here = |it| keys.create(&caller, it);
+        let here = |it| keys.create_key(&caller, it);
         match self.0.here_or_at_home(call, asked, here).await {
             // Another call was faster.
             Err(error) if error.reason() == Reason::KeyExists => Ok(()),

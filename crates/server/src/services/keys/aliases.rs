@@ -34,7 +34,7 @@ fn shown(view: &AliasView) -> wire::Alias {
 }
 
 impl KeyApi {
-    pub(super) async fn make_alias(
+    pub(super) async fn create_alias(
         &self,
         caller: &Caller,
         asked: wire::CreateAliasRequest,
@@ -49,7 +49,7 @@ impl KeyApi {
         view_of(self.0.write(caller, change).await?).map(|view| shown(&view))
     }
 
-    pub(super) async fn move_alias(
+    pub(super) async fn update_alias(
         &self,
         caller: &Caller,
         asked: wire::UpdateAliasRequest,
@@ -74,7 +74,7 @@ impl KeyApi {
         })
     }
 
-    pub(super) async fn remove_alias(
+    pub(super) async fn delete_alias(
         &self,
         caller: &Caller,
         asked: wire::DeleteAliasRequest,
@@ -85,7 +85,7 @@ impl KeyApi {
         Ok(wire::DeleteAliasResponse { key })
     }
 
-    pub(super) async fn aliases(
+    pub(super) async fn list_aliases(
         &self,
         caller: &Caller,
         asked: wire::ListAliasesRequest,

@@ -121,7 +121,7 @@ impl KeyApi {
             .await
     }
 
-    pub(super) async fn data_key(
+    pub(super) async fn get_data_key(
         &self,
         caller: &Caller,
         asked: wire::GetDataKeyRequest,

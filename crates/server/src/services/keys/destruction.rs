@@ -19,7 +19,7 @@ use conclave_proto::v1 as wire;
 use conclave_raft::Replica;
 
 impl KeyApi {
-    pub(super) async fn destruction_certificate(
+    pub(super) async fn get_destruction_certificate(
         &self,
         caller: &Caller,
         asked: wire::GetDestructionCertificateRequest,

@@ -15,7 +15,7 @@ use conclave_proto::v1 as wire;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl KeyApi {
-    pub(super) async fn list(
+    pub(super) async fn list_keys(
         &self,
         caller: &Caller,
         asked: wire::ListKeysRequest,
@@ -74,7 +74,7 @@ impl KeyApi {
         convert::key(state.keys().view(key), state)
     }
 
-    pub(super) async fn update_labels(
+    pub(super) async fn update_key_labels(
         &self,
         caller: &Caller,
         asked: wire::UpdateKeyLabelsRequest,

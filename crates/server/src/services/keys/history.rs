@@ -71,7 +71,7 @@ impl Told {
 }
 
 impl KeyApi {
-    pub(super) async fn history(
+    pub(super) async fn get_key_history(
         &self,
         caller: &Caller,
         asked: wire::GetKeyHistoryRequest,

@@ -88,7 +88,7 @@ struct Destination {
 }
 
 impl KeyApi {
-    pub(super) async fn new_import_job(
+    pub(super) async fn create_import_job(
         &self,
         caller: &Caller,
         asked: wire::CreateImportJobRequest,
@@ -168,7 +168,7 @@ impl KeyApi {
         Ok(())
     }
 
-    pub(super) async fn import_job(
+    pub(super) async fn get_import_job(
         &self,
         caller: &Caller,
         asked: wire::GetImportJobRequest,
@@ -185,7 +185,7 @@ impl KeyApi {
         })
     }
 
-    pub(super) async fn import_jobs(
+    pub(super) async fn list_import_jobs(
         &self,
         caller: &Caller,
         asked: wire::ListImportJobsRequest,
@@ -214,7 +214,7 @@ impl KeyApi {
         parallel::long(&caller.asker(), || replica.with_state(list)).await?
     }
 
-    pub(super) async fn import(
+    pub(super) async fn import_key(
         &self,
         caller: &Caller,
         asked: wire::ImportKeyRequest,
@@ -317,7 +317,7 @@ impl KeyApi {
         Ok(import)
     }
 
-    pub(super) async fn remove_material(
+    pub(super) async fn remove_key_material(
         &self,
         caller: &Caller,
         asked: wire::RemoveKeyMaterialRequest,

@@ -18,21 +18,34 @@ use crate::error::ServiceError;
 use crate::jobs::rotation::{self, NextVersion};
 use crate::limits::WRITE_CONFLICTS_MAX;
 use crate::material::VersionPlace;
+use crate::services::frames::frames;
 use conclave_core::regions::Extent;
 use conclave_core::{
     Act, Change, Denial, KeyId, KeyState, Material, Origin, Refusal, Revision, State, Transition,
     Wrapped, Written,
 };
-use conclave_proto::v1::{self as wire, key_service_server::KeyService};
+use conclave_proto::{ApiRequest, v1 as wire};
 use published::signer_of_tokens;
 use std::sync::Arc;
-use tonic::{Request, Response, Status};
+use tonic::Request;
 use updates::ExpectedVersion;
 
 pub(crate) struct KeyApi(pub(crate) Arc<NodeContext>);
 
+conclave_proto::for_each_call!(key, frames for KeyApi.0 by admit);
+
+/// Admits the caller, unless an earlier read of the same request may have been outdated.
+fn admit(
+    context: &NodeContext,
+    request: &Request<impl ApiRequest>,
+) -> Result<Caller, ServiceError> {
+    let caller = context.admit(request)?;
+    caller.check_no_optimistic_read()?;
+    Ok(caller)
+}
+
 impl KeyApi {
-    pub(super) async fn create(
+    pub(super) async fn create_key(
         &self,
         caller: &Caller,
         asked: wire::CreateKeyRequest,
@@ -70,7 +83,7 @@ impl KeyApi {
 
     /// The material is bound to its version number. If another rotation takes this number first, the node makes
     /// new material for the next one.
-    async fn rotate(
+    async fn rotate_key(
         &self,
         caller: &Caller,
         asked: wire::RotateKeyRequest,
@@ -148,7 +161,7 @@ impl KeyApi {
         self.key_of(self.0.write(caller, change).await?)
     }
 
-    async fn set_rotation(
+    async fn set_key_rotation(
         &self,
         caller: &Caller,
         asked: wire::SetKeyRotationRequest,
@@ -163,7 +176,7 @@ impl KeyApi {
         self.key_of(self.0.write(caller, change).await?)
     }
 
-    async fn schedule_destruction(
+    async fn schedule_key_destruction(
         &self,
         caller: &Caller,
         asked: wire::ScheduleKeyDestructionRequest,
@@ -178,7 +191,7 @@ impl KeyApi {
         self.key_of(self.0.write(caller, change).await?)
     }
 
-    async fn release_name(
+    async fn release_key_name(
         &self,
         caller: &Caller,
         asked: wire::ReleaseKeyNameRequest,
@@ -200,7 +213,7 @@ impl KeyApi {
     }
 
     /// This needs no key in clear, so a sealed node answers too.
-    async fn public_key(
+    async fn get_public_key(
         &self,
         caller: &Caller,
         asked: wire::GetPublicKeyRequest,
@@ -239,7 +252,7 @@ impl KeyApi {
         })?
     }
 
-    async fn get(
+    async fn get_key(
         &self,
         caller: &Caller,
         asked: wire::GetKeyRequest,
@@ -288,60 +301,24 @@ impl KeyApi {
     }
 }
 
-/// Each row is a call, and the method of [`KeyApi`] that answers an admitted caller.
-macro_rules! calls {
-    ($($call:ident($Request:ident) -> $Response:ident = $work:ident $(($more:expr))?;)+) => {
-        #[tonic::async_trait]
-        impl KeyService for KeyApi {
-            $(async fn $call(
-                &self,
-                request: Request<wire::$Request>,
-            ) -> Result<Response<wire::$Response>, Status> {
-                let caller = self.0.admit(&request)?;
-                caller.check_no_optimistic_read()?;
-                let here = |asked| KeyApi::$work(self, &caller, asked $(, $more)?);
-                let call = (&caller, stringify!($call));
-                Ok(Response::new(self.0.here_or_at_home(call, request.into_inner(), here).await?))
+/// Writes the handlers of the calls that change the state of a key or a version.
+macro_rules! transitions {
+    ($($call:ident: $Transition:ident,)+) => {
+        impl KeyApi {
+            $(async fn $call(&self, caller: &Caller, asked: wire::TransitionRequest) -> Result<wire::Key, ServiceError> {
+                self.transition(caller, asked, Transition::$Transition).await
             })+
         }
     };
 }
 
-calls! {
-    create_key(CreateKeyRequest)                                  -> Key                    = create;
-    get_key(GetKeyRequest)                                        -> Key                    = get;
-    list_keys(ListKeysRequest)                                    -> ListKeysResponse       = list;
-    get_public_key(GetPublicKeyRequest)                           -> PublicKey              = public_key;
-    rotate_key(RotateKeyRequest)                                  -> Key                    = rotate;
-    activate_key(TransitionRequest)                               -> Key                    = transition(Transition::Activate);
-    suspend_key(TransitionRequest)                                -> Key                    = transition(Transition::Suspend);
-    resume_key(TransitionRequest)                                 -> Key                    = transition(Transition::Resume);
-    disable_key(TransitionRequest)                                -> Key                    = transition(Transition::Disable);
-    enable_key(TransitionRequest)                                 -> Key                    = transition(Transition::Enable);
-    deactivate_key(TransitionRequest)                             -> Key                    = transition(Transition::Deactivate);
-    mark_key_compromised(TransitionRequest)                       -> Key                    = transition(Transition::MarkCompromised);
-    set_key_rotation(SetKeyRotationRequest)                       -> Key                    = set_rotation;
-    schedule_key_destruction(ScheduleKeyDestructionRequest)       -> Key                    = schedule_destruction;
-    cancel_key_destruction(TransitionRequest)                     -> Key                    = transition(Transition::CancelDestruction);
-    release_key_name(ReleaseKeyNameRequest)                       -> Key                    = release_name;
-    update_key(UpdateKeyRequest)                                  -> Key                    = update;
-    create_import_job(CreateImportJobRequest)                     -> ImportJob              = new_import_job;
-    get_import_job(GetImportJobRequest)                           -> ImportJob              = import_job;
-    list_import_jobs(ListImportJobsRequest)                       -> ListImportJobsResponse = import_jobs;
-    import_key(ImportKeyRequest)                                  -> Key                    = import;
-    remove_key_material(RemoveKeyMaterialRequest)                 -> Key                    = remove_material;
-    set_rewrap_policy(SetRewrapPolicyRequest)                     -> Key                    = set_rewrap_policy;
-    request_rewrap(RequestRewrapRequest)                          -> Key                    = request_rewrap;
-    rewrap_data_keys(RewrapDataKeysRequest)                       -> Key                    = rewrap_data_keys;
-    get_data_key(GetDataKeyRequest)                               -> DataKey                = data_key;
-    list_data_keys(ListDataKeysRequest)                           -> ListDataKeysResponse   = list_data_keys;
-    change_data_key(ChangeDataKeyRequest)                         -> ChangeDataKeyResponse  = change_data_key;
-    delete_data_key(DeleteDataKeyRequest)                         -> DeleteDataKeyResponse  = delete_data_key;
-    update_key_labels(UpdateKeyLabelsRequest)                     -> Key                    = update_labels;
-    create_alias(CreateAliasRequest)                              -> Alias                  = make_alias;
-    update_alias(UpdateAliasRequest)                              -> UpdateAliasResponse    = move_alias;
-    delete_alias(DeleteAliasRequest)                              -> DeleteAliasResponse    = remove_alias;
-    list_aliases(ListAliasesRequest)                              -> ListAliasesResponse    = aliases;
-    get_key_history(GetKeyHistoryRequest)                         -> GetKeyHistoryResponse  = history;
-    get_destruction_certificate(GetDestructionCertificateRequest) -> DestructionCertificate = destruction_certificate;
+transitions! {
+    activate_key: Activate,
+    suspend_key: Suspend,
+    resume_key: Resume,
+    disable_key: Disable,
+    enable_key: Enable,
+    deactivate_key: Deactivate,
+    mark_key_compromised: MarkCompromised,
+    cancel_key_destruction: CancelDestruction,
 }

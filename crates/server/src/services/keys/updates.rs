@@ -53,7 +53,7 @@ impl ExpectedVersion {
 }
 
 impl KeyApi {
-    pub(super) async fn update(
+    pub(super) async fn update_key(
         &self,
         caller: &Caller,
         asked: wire::UpdateKeyRequest,

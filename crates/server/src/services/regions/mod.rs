@@ -19,6 +19,7 @@ use crate::callers::Caller;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::limits::QUOTA_PERCENT_DEFAULT;
+use crate::services::frames::frames;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use conclave_core::limits::{LEASE_DEFAULT_MS, LEASE_MS, MEMBERS_MAX, QUOTA_PERCENT};
@@ -29,48 +30,19 @@ use conclave_core::{
     Standing, State, Target,
 };
 use conclave_input::OFFER_PREFIX;
+use conclave_proto::v1 as wire;
 use conclave_proto::v1::ReadConsistency::Linearizable;
-use conclave_proto::v1::{self as wire, region_service_server::RegionService};
 use status::{home_status, region_status, versions_of_home};
 use std::sync::Arc;
 use std::time::Duration;
-use tonic::{Request, Response, Status};
 use votes::Voted;
 
 pub(crate) struct RegionApi(pub(crate) Arc<NodeContext>);
 
-/// Each row is a call, and the method of [`RegionApi`] that answers an admitted caller.
-macro_rules! calls {
-    ($($call:ident($Request:ident) -> $Response:ident = $work:ident;)+) => {
-        #[tonic::async_trait]
-        impl RegionService for RegionApi {
-            $(async fn $call(&self, request: Request<wire::$Request>) -> Result<Response<wire::$Response>, Status> {
-                let caller = self.0.admit(&request)?;
-                Ok(Response::new(self.$work(&caller, request.into_inner()).await?))
-            })+
-        }
-    };
-}
-
-calls! {
-    get_regions(GetRegionsRequest)         -> GetRegionsResponse     = get;
-    follow_home(FollowHomeRequest)         -> Home                   = follow;
-    add_region(AddRegionRequest)           -> Region                 = add;
-    approve_region(ApproveRegionRequest)   -> Region                 = approve;
-    share_keyring(ShareKeyringRequest)     -> Region                 = share;
-    unshare_keyring(UnshareKeyringRequest) -> UnshareKeyringResponse = unshare;
-    remove_region(RemoveRegionRequest)     -> RemoveRegionResponse   = remove;
-    leave_home(LeaveHomeRequest)           -> LeaveHomeResponse      = leave;
-    hand_back(HandBackRequest)             -> KeptKeysResponse       = vote_for_hand_back;
-    erase_kept_keys(EraseKeptKeysRequest)  -> KeptKeysResponse       = vote_for_erasure;
-    take_over(TakeOverRequest)             -> Home                   = vote_for_takeover;
-    propose_pair(ProposePairRequest)       -> Pair                   = propose;
-    approve_pair(ApprovePairRequest)       -> Pair                   = vote_for_pair;
-    switch_over(SwitchOverRequest)         -> Pair                   = switch;
-}
+conclave_proto::for_each_call!(region, frames for RegionApi.0 by NodeContext::admit);
 
 impl RegionApi {
-    async fn get(
+    async fn get_regions(
         &self,
         caller: &Caller,
         _: wire::GetRegionsRequest,
@@ -103,7 +75,7 @@ impl RegionApi {
             })
     }
 
-    async fn follow(
+    async fn follow_home(
         &self,
         caller: &Caller,
         asked: wire::FollowHomeRequest,
@@ -160,7 +132,7 @@ impl RegionApi {
         self.home()
     }
 
-    async fn add(
+    async fn add_region(
         &self,
         caller: &Caller,
         asked: wire::AddRegionRequest,
@@ -195,7 +167,7 @@ impl RegionApi {
         self.region(&name, None)
     }
 
-    async fn approve(
+    async fn approve_region(
         &self,
         caller: &Caller,
         asked: wire::ApproveRegionRequest,
@@ -219,7 +191,7 @@ impl RegionApi {
         self.region(&name, None)
     }
 
-    async fn share(
+    async fn share_keyring(
         &self,
         caller: &Caller,
         asked: wire::ShareKeyringRequest,
@@ -275,7 +247,7 @@ impl RegionApi {
         self.region(&name, Some(&keyring))
     }
 
-    async fn unshare(
+    async fn unshare_keyring(
         &self,
         caller: &Caller,
         asked: wire::UnshareKeyringRequest,
@@ -286,7 +258,7 @@ impl RegionApi {
         Ok(wire::UnshareKeyringResponse {})
     }
 
-    async fn remove(
+    async fn remove_region(
         &self,
         caller: &Caller,
         asked: wire::RemoveRegionRequest,

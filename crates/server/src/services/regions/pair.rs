@@ -14,7 +14,7 @@ use conclave_proto::v1::{self as wire, PairState, ReadConsistency::Linearizable}
 use tokio::time::Instant;
 
 impl RegionApi {
-    pub(super) async fn propose(
+    pub(super) async fn propose_pair(
         &self,
         caller: &Caller,
         asked: wire::ProposePairRequest,
@@ -41,7 +41,7 @@ impl RegionApi {
         self.pair()
     }
 
-    pub(super) async fn vote_for_pair(
+    pub(super) async fn approve_pair(
         &self,
         caller: &Caller,
         asked: wire::ApprovePairRequest,
@@ -54,7 +54,7 @@ impl RegionApi {
         self.pair()
     }
 
-    pub(super) async fn switch(
+    pub(super) async fn switch_over(
         &self,
         caller: &Caller,
         asked: wire::SwitchOverRequest,

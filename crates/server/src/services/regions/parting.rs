@@ -18,7 +18,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
 impl RegionApi {
-    pub(super) async fn leave(
+    pub(super) async fn leave_home(
         &self,
         caller: &Caller,
         _: wire::LeaveHomeRequest,
@@ -29,7 +29,7 @@ impl RegionApi {
         Ok(wire::LeaveHomeResponse {})
     }
 
-    pub(super) async fn vote_for_takeover(
+    pub(super) async fn take_over(
         &self,
         caller: &Caller,
         asked: wire::TakeOverRequest,
@@ -63,7 +63,7 @@ impl RegionApi {
         (self.home()).or_else(|error| was_fenced.then_some(taken_back).ok_or(error))
     }
 
-    pub(super) async fn vote_for_hand_back(
+    pub(super) async fn hand_back(
         &self,
         caller: &Caller,
         asked: wire::HandBackRequest,
@@ -78,7 +78,7 @@ impl RegionApi {
         .await
     }
 
-    pub(super) async fn vote_for_erasure(
+    pub(super) async fn erase_kept_keys(
         &self,
         caller: &Caller,
         asked: wire::EraseKeptKeysRequest,
