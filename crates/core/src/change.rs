@@ -13,7 +13,7 @@ use crate::descriptor::{About, By, Descriptor};
 use crate::ids::{AuditSequence, DataKeyId, ImportJobId, KeyId, Revision, SetId, VersionNumber};
 use crate::keys::{
     DataKeyChange, ExpectedAlias, ImportTarget, KeySpec, KeyUpdate, NewImportJob, RewrapPolicy,
-    Rewrapped, describe_labels, level_of_data_key,
+    Rewrapped, describe_labels, level_of_data_key, level_of_properties,
 };
 use crate::level::{Feature, Level};
 use crate::lifecycle::Transition;
@@ -184,6 +184,11 @@ pub enum Change {
     UpdateKey(Box<KeyUpdate>),
     Observed(Box<Report>),
     RequireSignatures(Box<RequireSignatures>),
+    /// A part of [`Change::UpdateKey`]. An empty value removes a property.
+    SetProperties {
+        name: KeyName,
+        set: Labels,
+    },
     #[cfg(feature = "next-level")]
     SetNote(crate::keys::SetNote),
 }
@@ -209,7 +214,8 @@ impl Change {
                 of(Op::ReleaseKeyName, May::DestroyKey, key(name)).needs(Feature::NameRelease),
             // Its parts need their own permissions, and have their own records.
             Self::UpdateKey(update) =>
-                of(Op::UpdateKey, May::ReadKey, key(&update.name)).not_in_history().needs(Feature::AtomicKeyUpdates),
+                of(Op::UpdateKey, May::ReadKey, key(&update.name)).not_in_history().needs(Feature::AtomicKeyUpdates)
+                    .since(level_of_properties(&update.later.properties)),
             Self::SetRotation { name, every } =>
                 of(Op::SetKeyRotation, May::RotateKey, key(name))
                     .detail(Rotation { period_ms: every.map_or(0, RotationPeriod::as_ms) }),
@@ -221,6 +227,9 @@ impl Change {
                 .by(By::Node).detail(format!("destroyed up to revision {through}")),
             Self::SetLabels { name, set, remove } =>
                 of(Op::UpdateKeyLabels, May::LabelKey, key(name)).detail(describe_labels(set, remove)).since(set.since()),
+            Self::SetProperties { name, set } =>
+                of(Op::UpdateKeyProperties, May::LabelKey, key(name)).detail(describe_labels(set, &BTreeSet::new()))
+                    .needs(Feature::KeyProperties),
 
             Self::SetAlias { alias, target, expected: ExpectedAlias::Absent } =>
                 of(Op::CreateAlias, May::ManageAliases, About::Alias(alias, Some(target))),

@@ -40,10 +40,11 @@ impl Remembered {
     ) -> Self {
         let (answer, states) = match answer {
             Ok(Written::Key(view)) => {
-                let info = KeyInfo {
+                let mut info = KeyInfo {
                     labels: Labels::default(),
                     ..view.info.clone()
                 };
+                info.fields_mut().properties = Labels::default();
                 let view_without = KeyView {
                     info,
                     versions: Vec::new(),
@@ -65,7 +66,7 @@ impl Remembered {
         }
     }
 
-    /// Returns the first answer. For a key, the labels, uses and data keys are not remembered, so the answer has the
+    /// Returns the first answer. For a key, the labels, properties, uses and data keys are not remembered, so the answer has the
     /// current ones.
     pub(crate) fn recall(&self, keys: &Keys) -> WriteResult {
         let mut answer = self.answer.clone();
@@ -73,6 +74,7 @@ impl Remembered {
             && let Some(key) = keys.by_id(view.info.id)
         {
             let now = keys.view(key);
+            view.info.fields_mut().properties = now.info.fields().properties.clone();
             view.info.labels = now.info.labels;
             view.rewraps_left = now.rewraps_left;
             let newest = self.states.first().map(|(number, _)| *number);

@@ -97,7 +97,7 @@ impl Population {
 
             TakeBackup | ConfirmBackup | ReadBackupIdentity | EraseBackups | RestoreCluster | UpgradeCluster => Self::Backups,
 
-            CreateImportJob | UpdateKey | UpdateKeyLabels | CreateAlias | UpdateAlias | DeleteAlias
+            CreateImportJob | UpdateKey | UpdateKeyLabels | UpdateKeyProperties | CreateAlias | UpdateAlias | DeleteAlias
             | ActivateDataKey | DeactivateDataKey | UpdateDataKeyLabels | RewrapDataKeys | RequestRewrap | SetRewrapPolicy
             | QuotaNearlyUsed | UnusualRate | Login | RenewLogin | SignIn | SignOut | RenewNode | RewrapVersions | DropOldKek
             | AddMember | JoinCluster | PromoteMembers | DemoteMembers | RemoveMembers | MoveMembers | TransferLeader

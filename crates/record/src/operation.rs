@@ -16,7 +16,7 @@ names! {
         CreateAlias, UpdateAlias, DeleteAlias,
         ActivateKey, SuspendKey, ResumeKey, DisableKey, EnableKey, DeactivateKey, MarkKeyCompromised,
         ScheduleKeyDestruction, CancelKeyDestruction, DestroyKey, RemoveKeyMaterial, EraseKeyMaterial, ReleaseKeyName,
-        UpdateKey,
+        UpdateKey, UpdateKeyProperties,
 
         // Registered data keys.
         ActivateDataKey, DeactivateDataKey, MarkDataKeyCompromised, UpdateDataKeyLabels, DeleteDataKey,

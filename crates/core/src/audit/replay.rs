@@ -37,7 +37,7 @@ impl Handling {
             ForgetPersonalData | EraseKeyMaterial | DeliverKey | RaiseLevel
             | FormPair | StepDown | StepUp | Fence => Self::AlwaysMadeAgain,
 
-            SetKeyRotation | CreateAlias | UpdateAlias | DeleteAlias | RequestRewrap | SetRewrapPolicy
+            SetKeyRotation | UpdateKeyProperties | CreateAlias | UpdateAlias | DeleteAlias | RequestRewrap | SetRewrapPolicy
             | RefreshIssuer | AddPasskey | RenewPasskey
             | InitCustody | JoinCustody | ProposeHandover | ApproveHandover | DropOldKek | DeclareCustodianLost | DiscardShare
             | AddCloudTarget | RemoveCloudTarget | PushKey | RetireCopy | CorrectTime | SetKeyNote

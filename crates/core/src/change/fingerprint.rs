@@ -60,7 +60,7 @@ impl Change {
             Self::PrepareRotation { .. } | Self::Transition { .. } | Self::SetRotation { .. } | Self::SetRewrap { .. }
             | Self::RequestRewrap { .. } | Self::RewrapDataKeys { .. } | Self::DeleteDataKey { .. } | Self::DataKey(_)
             | Self::SetLabels { .. } | Self::SetAlias { .. } | Self::DeleteAlias { .. } | Self::RemoveMaterial { .. }
-            | Self::ReleaseName { .. } | Self::Rules(_) | Self::Approval(_) | Self::Login(_) | Self::Region(_)
+            | Self::SetProperties { .. } | Self::ReleaseName { .. } | Self::Rules(_) | Self::Approval(_) | Self::Login(_) | Self::Region(_)
             | Self::InitCustody(_) | Self::RequireSignatures(_) | Self::JoinCustody { .. } | Self::ConfirmShare { .. } | Self::Members(_)
             | Self::Backup(_) | Self::Console(_) | Self::Observed(_) | Self::Erased { .. } | Self::CorrectTime | Self::RaiseLevel { .. }
             | Self::ForgetPersonalData { .. } | Self::Archived(_) => {}

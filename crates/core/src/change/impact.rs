@@ -30,7 +30,7 @@ impl Change {
             | Self::Import { .. } | Self::Transition { .. } | Self::ScheduleDestruction { .. } | Self::RemoveMaterial { .. }
             | Self::ReleaseName { .. } | Self::UpdateKey(_) | Self::SetRotation { .. } | Self::SetLabels { .. } | Self::SetAlias { .. }
             | Self::DeleteAlias { .. } | Self::SetRewrap { .. } | Self::RequestRewrap { .. } | Self::RewrapDataKeys { .. }
-            | Self::DeleteDataKey { .. } | Self::DataKey(_) | Self::Rules(_)
+            | Self::SetProperties { .. } | Self::DeleteDataKey { .. } | Self::DataKey(_) | Self::Rules(_)
             // The last approval makes a change of any kind.
             | Self::Approval(ApprovalStep::Approve(..) | ApprovalStep::Export(_)) | Self::Login(LoginStep::Refresh { .. }) => true,
             #[cfg(feature = "next-level")]
@@ -58,7 +58,7 @@ impl Change {
     #[rustfmt::skip]
     pub(crate) fn is_harmless(&self) -> bool {
         match self {
-            Self::SetRotation { .. } | Self::RequestRewrap { .. } | Self::RewrapDataKeys { .. } => {
+            Self::SetRotation { .. } | Self::SetProperties { .. } | Self::RequestRewrap { .. } | Self::RewrapDataKeys { .. } => {
                 true
             }
             Self::SetRewrap { policy, .. } => !policy.deactivate_old,
@@ -114,7 +114,7 @@ impl Change {
             | Self::UpdateKey(_) | Self::SetRotation { .. } | Self::SetLabels { .. } | Self::SetAlias { .. } | Self::DeleteAlias { .. }
             | Self::SetRewrap { .. } | Self::RequestRewrap { .. } | Self::RewrapDataKeys { .. } | Self::DeleteDataKey { .. }
             | Self::DataKey(_) | Self::CreateImportJob(_) | Self::Rules(_) | Self::Approval(_) | Self::Login(_) | Self::Cloud(_)
-            | Self::Region(_) | Self::Custody(_) | Self::Handover(_)
+            | Self::SetProperties { .. } | Self::Region(_) | Self::Custody(_) | Self::Handover(_)
             | Self::InitCustody(_) | Self::RequireSignatures(_) | Self::JoinCustody { .. } | Self::ConfirmShare { .. } | Self::Members(_)
             | Self::Backup(_) | Self::Console(_) | Self::Observed(_) | Self::Erased { .. } | Self::CorrectTime | Self::RaiseLevel { .. }
             | Self::ForgetPersonalData { .. } | Self::Archived(_) => None,

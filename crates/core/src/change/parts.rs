@@ -50,9 +50,13 @@ impl KeyUpdate {
             set: self.set_labels.clone(),
             remove: self.remove_labels.clone(),
         });
+        let set = self.later.properties.clone();
+        let properties = (!set.is_empty()).then(|| Change::SetProperties { name: name(), set });
         let release = self
             .releases_name
             .then(|| Change::ReleaseName { name: name() });
-        [rotation, labels, release].into_iter().flatten()
+        [rotation, labels, properties, release]
+            .into_iter()
+            .flatten()
     }
 }

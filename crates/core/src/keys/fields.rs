@@ -2,7 +2,9 @@
 //! package.
 
 use super::origin::{Loan, Origin};
+use super::properties::level_of_properties;
 use crate::codec::later_fields;
+use crate::context::Pairs;
 use crate::ids::{TimeMs, VersionNumber};
 use crate::level::Level;
 use crate::lifecycle::KeyState;
@@ -27,7 +29,10 @@ later_fields! {
             /// See [`super::KeyInfo::is_of_home`].
             is_of_home: bool,
         }
-        // The group of the open level comes here, before the simulator's.
+        FifthFields {
+            properties: Pairs,
+        }
+        // The group of the open level is the last before the simulator's.
         #[cfg(feature = "next-level")]
         NextFields {
             note: String,
@@ -41,21 +46,42 @@ later_fields! {
         SpecFields {
             origin: Origin,
         }
+        FifthSpecFields {
+            properties: Pairs,
+        }
+    }
+}
+
+later_fields! {
+    /// The later fields of [`super::KeyUpdate`].
+    pub struct UpdateFields {
+        UpdateFields {
+            /// They are set after the labels. An empty value removes a property.
+            properties: Pairs,
+        }
+    }
+}
+
+impl KeyFields {
+    /// The level that a region must have for a copy with these values, beyond that of regions themselves.
+    pub(crate) fn since(&self) -> Level {
+        level_of_properties(&self.properties)
     }
 }
 
 impl SpecFields {
     /// The level that the cluster must have for these values.
     pub(super) fn since(&self) -> Level {
-        let Self { origin } = self;
-        origin.since()
+        let Self { origin, properties } = self;
+        origin.since().max(level_of_properties(properties))
     }
 
     /// The fields with which the new key begins.
     pub(super) fn of_new_key(&self) -> KeyFields {
-        let Self { origin } = self.clone();
+        let Self { origin, properties } = self.clone();
         KeyFields {
             origin,
+            properties,
             ..KeyFields::default()
         }
     }

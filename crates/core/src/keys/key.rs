@@ -259,7 +259,8 @@ impl KeyInfo {
 
     /// The memory that the key takes without its versions, as counted for [`crate::limits::ENTRIES_BYTES_MAX`].
     pub(crate) fn bytes(&self) -> usize {
-        KEY_BYTES.saturating_add(self.labels.bytes())
+        let pairs = [&self.labels, &self.fields().properties].map(Labels::bytes);
+        pairs.into_iter().fold(KEY_BYTES, usize::saturating_add)
     }
 
     fn next_rotation(&self, primary_created_at: TimeMs) -> Option<TimeMs> {

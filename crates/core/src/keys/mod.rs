@@ -22,6 +22,7 @@ mod loans;
 #[cfg(feature = "next-level")]
 mod next_level;
 mod origin;
+mod properties;
 mod release;
 mod restore;
 mod restore_states;
@@ -47,7 +48,7 @@ pub use data_key_life::{DataKeyChange, DataKeyFields, DataKeyLife, LifeStep, UNI
 pub(crate) use data_keys::DataKeys;
 pub use destruction::{Destroyed, Destruction};
 pub use erased_backups::{ErasedRows, without_material};
-pub use fields::{KeyFields, SpecFields};
+pub use fields::{KeyFields, SpecFields, UpdateFields};
 pub use hand_back::Holding;
 pub use import_job::{ImportJob, ImportMethod, ImportTarget, JobFields, NewImportJob};
 pub use key::{Key, KeyInfo, KeyVersion, KeyView, Usage, VersionView, Versions, WayBack};
@@ -56,6 +57,7 @@ pub use list::{AliasPage, KeyFilter, KeyListing, KeyPage, LabelFilter};
 #[cfg(feature = "next-level")]
 pub use next_level::SetNote;
 pub use origin::{Loan, Origin, ViewFields};
+pub(crate) use properties::level_of_properties;
 pub use release::ResolvedIds;
 pub use restore::Restoration;
 pub use rewrap::DueRewrap;

@@ -3,6 +3,7 @@
 
 use super::Keys;
 use super::destruction::Destruction;
+use super::fields::UpdateFields;
 use super::key::Key;
 use super::states::{describe_key, life_of};
 use crate::audit::Note;
@@ -31,7 +32,7 @@ pub struct KeyUpdate {
     pub set_labels: Labels,
     pub remove_labels: BTreeSet<String>,
     pub releases_name: bool,
-    pub later: Later<()>,
+    pub later: Later<UpdateFields>,
 }
 
 /// The key as the caller has read it. `None` fits any key.

@@ -97,6 +97,11 @@ fn lines(change: &Change) -> Vec<String> {
         Change::SetLabels { name, set, remove } => {
             with_labels(format!("change labels of key {name}"), set, remove)
         }
+        Change::SetProperties { name, set } => with_labels(
+            format!("change properties of key {name}"),
+            set,
+            &BTreeSet::new(),
+        ),
         Change::SetAlias { alias, target, .. } => {
             vec![format!("let alias {alias} lead to key {target}")]
         }
@@ -266,6 +271,12 @@ fn new_key(spec: &KeySpec) -> Vec<String> {
         protection.as_str(),
         later.origin.as_str()
     ));
+    lines.extend(
+        later
+            .properties
+            .iter()
+            .map(|property| format!("it has {}", pair(property))),
+    );
     let activation = if *pre_active {
         moment(*activate_at, "only by hand")
     } else {

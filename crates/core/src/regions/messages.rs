@@ -304,9 +304,9 @@ impl Update {
             | Self::KeySet { .. }
             | Self::Above { .. }
             | Self::EndLogins
-            | Self::Key(_)
             | Self::DataKey(..)
             | Self::Position(..) => Feature::Regions.level(),
+            Self::Key(copy) => Feature::Regions.level().max(copy.info.fields().since()),
         }
     }
 

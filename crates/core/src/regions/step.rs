@@ -130,7 +130,10 @@ impl LinkEvent {
                 levels.fold(Feature::Regions.level(), Level::max)
             }
             Self::Renew { .. } | Self::Expire { .. } => Feature::Regions.level(),
-            Self::HandBack { .. } => Feature::HandBack.level(),
+            Self::HandBack { items, .. } => {
+                let levels = items.iter().map(Update::since);
+                levels.fold(Feature::HandBack.level(), Level::max)
+            }
             Self::HsmKeks(_) => Feature::HsmKeysInRegions.level(),
             Self::Pair(_) => Feature::Pairs.level(),
         }

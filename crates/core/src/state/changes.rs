@@ -44,6 +44,7 @@ impl State {
             }
             Change::UpdateKey(update) => self.update_key(entry, write, update, note)?,
             Change::SetRotation { name, every } => self.keys.set_rotation(&mut self.shared, entry, name, *every)?.into(),
+            Change::SetProperties { name, set } => self.keys.set_properties(&mut self.shared, entry, name, set)?.into(),
             Change::SetLabels { name, set, remove } => self.keys.set_labels(&mut self.shared, entry, name, set, remove, note)?.into(),
             Change::SetAlias { alias, target, expected } => self.keys.set_alias(&mut self.shared, entry, alias, target, expected, note)?.into(),
             Change::DeleteAlias { alias } => self.keys.delete_alias(&mut self.shared, entry, alias)?.into(),

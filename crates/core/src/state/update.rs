@@ -87,6 +87,14 @@ impl State {
                 &update.remove_labels,
             )?;
         }
+        if !update.later.properties.is_empty() {
+            let after = self
+                .keys
+                .properties_after(&self.shared, name, &update.later.properties)?;
+            if after.bytes() > self.keys.find(name)?.info.fields().properties.bytes() {
+                self.shared.capacity.check_memory(&name.keyring())?;
+            }
+        }
         if update.releases_name {
             let state = update
                 .goals

@@ -26,6 +26,7 @@ mod names;
 mod observations;
 mod pair;
 mod personal_data;
+mod properties;
 mod purposes;
 pub(crate) mod recording;
 mod regions;

@@ -129,6 +129,7 @@ impl Model {
             | Change::UpdateKey { .. }
             | Change::Observed(_)
             | Change::RequireSignatures(_)
+            | Change::SetProperties { .. }
             | Change::RemoveMaterial { .. }
             | Change::DataKey(_)
             | Change::Import { .. } => unreachable!("judged before, or not drawn"),
@@ -245,6 +246,7 @@ impl Model {
             | Change::UpdateKey { .. }
             | Change::Observed(_)
             | Change::RequireSignatures(_)
+            | Change::SetProperties { .. }
             | Change::Import { .. }
             | Change::RemoveMaterial { .. }
             | Change::DataKey(_)
@@ -396,6 +398,7 @@ fn asked(change: &Change) -> String {
         | Change::UpdateKey { .. }
         | Change::Observed(_)
         | Change::RequireSignatures(_)
+        | Change::SetProperties { .. }
         | Change::Import { .. }
         | Change::RemoveMaterial { .. }
         | Change::DataKey(_)

@@ -50,6 +50,7 @@ pub(super) fn key_spec(asked: wire::CreateKeyRequest) -> Result<KeySpec, Service
         exportable: asked.exportable,
         later: Later(SpecFields {
             origin: origin(asked.origin)?,
+            ..SpecFields::default()
         }),
     })
 }

@@ -130,5 +130,8 @@ features! {
         /// Old destroyed keys leave memory.
         Tombstones,
     }
-    FIFTH {}
+    FIFTH {
+        /// Plain fields of keys, which the state stores by name.
+        KeyProperties,
+    }
 }

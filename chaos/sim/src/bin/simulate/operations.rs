@@ -4,7 +4,7 @@
 use conclave_core::AuditOperation as Op;
 use std::collections::BTreeSet;
 
-const NOT_DRAWN: [Op; 13] = [
+const NOT_DRAWN: [Op; 14] = [
     // They need RSA keys or other key pairs, which no seed decides. Each is a use, and the tests of `conclave-server` make them on a node.
     Op::AsymmetricDecrypt,
     Op::AsymmetricEncrypt,
@@ -22,6 +22,8 @@ const NOT_DRAWN: [Op; 13] = [
     // `conclave-upgrade` writes them while no node runs.
     Op::AdoptKey,
     Op::UpgradeCluster,
+    // The API has no field that is a property. `conclave-core` tests it.
+    Op::UpdateKeyProperties,
     // Only with the feature `next-level`.
     Op::SetKeyNote,
 ];
