@@ -8,8 +8,7 @@ mod writes;
 
 pub(crate) use regions::{HomeLine, Links, Notice, second_site, until};
 
-use crate::callers::optimistic::Optimistic;
-use crate::callers::{Caller, Party, Pool, Portion, Slot, Terms};
+use crate::callers::{Caller, Optimistic, Party, Pool, Portion, Slot, Terms};
 use crate::config::Config;
 use crate::error::ServiceError;
 use crate::host::Host;
@@ -306,7 +305,7 @@ impl NodeContext {
         })
     }
 
-    /// Takes a new place for a call that has given up its place.
+    /// Acquires an admission slot again, after the call released its own to wait.
     pub(crate) fn regain_slot(&self, caller: &Caller) -> Result<(), ServiceError> {
         if caller.place().is_none() {
             caller.regain_slot(self.place(&caller.principal)?);

@@ -1,7 +1,7 @@
 //! The configuration of a client.
 
+use super::proof::{Login, Proof, contains_secret};
 use crate::channel::check_endpoint;
-use crate::client::login::{Login, Proof, contains_secret};
 use crate::error::ClientError;
 use crate::limits::{ATTEMPT_MAX, CONNECTIONS_MAX, DEADLINE_DEFAULT, ENDPOINTS_MAX, SITES_MAX};
 use conclave_env::os::OsEntropy;

@@ -4,6 +4,7 @@ pub(crate) mod config;
 mod discovery;
 mod failover;
 pub(crate) mod login;
+pub(crate) mod proof;
 mod regions;
 mod renewal;
 pub(crate) mod route;

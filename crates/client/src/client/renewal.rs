@@ -1,8 +1,8 @@
 //! Keeps a client logged in. Only a call starts a login, so an idle client sends nothing.
 
+use super::proof::Login;
 use crate::channel::Networks;
 use crate::client::config::ClientConfig;
-use crate::client::login::Login;
 use crate::error::ClientError;
 use crate::limits::{LOGIN_AGAIN_PAUSE, LOGINS_APART};
 use futures::FutureExt as _;

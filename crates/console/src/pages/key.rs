@@ -1,5 +1,6 @@
 //! One key: its versions, what still needs them, and its changes.
 
+use super::algorithms::algorithm_of;
 use crate::call::{Call, LOCAL, ask};
 use crate::error::PageError;
 use crate::frame;
@@ -324,19 +325,6 @@ pub(super) fn state_of(state: KeyState) -> Markup {
         KeyState::Destroyed => ("none", "Destroyed"),
     };
     frame::state(tone, text)
-}
-
-/// As the command line spells it.
-pub(super) fn algorithm_of(key: &Key) -> String {
-    name_of(key.algorithm())
-}
-
-pub(super) fn name_of(algorithm: v1::Algorithm) -> String {
-    algorithm
-        .as_str_name()
-        .trim_start_matches("ALGORITHM_")
-        .to_lowercase()
-        .replace('_', "-")
 }
 
 pub(super) fn last_use(key: &Key) -> Option<Timestamp> {

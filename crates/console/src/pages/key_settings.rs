@@ -1,6 +1,6 @@
 //! What an administrator chooses for a key: at its creation, and later its labels and its rotation.
 
-use super::key::name_of;
+use super::algorithms::name_of;
 use crate::call::{Call, ask};
 use crate::error::PageError;
 use crate::frame::{self, link};

@@ -1,6 +1,6 @@
 //! Tries a key with a short text, and shows its public key. A trial is a use like any other: the rules decide, and the log records it.
 
-use super::key::algorithm_of;
+use super::algorithms::algorithm_of;
 use crate::call::{Call, LOCAL, ask};
 use crate::error::PageError;
 use crate::frame::{self, link};

@@ -1,6 +1,7 @@
 //! Keys: a search, and one page of what it finds.
 
-use super::key::{algorithm_of, last_use, state_of};
+use super::algorithms::algorithm_of;
+use super::key::{last_use, state_of};
 use crate::call::{Call, LOCAL, ask};
 use crate::error::PageError;
 use crate::frame;

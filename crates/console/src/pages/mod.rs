@@ -2,6 +2,7 @@
 
 mod access;
 mod account;
+mod algorithms;
 mod approvals;
 mod audit;
 mod clouds;

@@ -1,7 +1,7 @@
 //! The changes that logins need. Nodes verify tokens; `apply` checks that the rules and keys which they used are still in force
 //! (docs/adr/0032).
 
-use super::tokens::TokenStep;
+use super::token_step::TokenStep;
 use crate::codec::Later;
 use crate::descriptor::{About, Descriptor};
 use crate::ids::{Revision, TimeMs};
@@ -30,16 +30,6 @@ pub enum LoginStep {
         authority: [u8; 32],
     },
     Token(TokenStep),
-}
-
-/// What a node has used to verify a stranger's JSON Web Token or certificate.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Verified {
-    pub binding: Box<Rule>,
-    /// `None` for the cluster's id.
-    pub audience: Option<String>,
-    /// The revision of the issuer's key set.
-    pub keys: Revision,
 }
 
 /// The public keys of an issuer.

@@ -3,8 +3,9 @@
 
 use super::Access;
 use super::account::Account;
-use super::login_step::{KeySet, LoginStep, Verified};
-use super::tokens::LoginFields;
+use super::login_step::{KeySet, LoginStep};
+use super::token_step::LoginFields;
+use super::verified::Verified;
 use crate::audit::Replayed;
 use crate::codec::{self, Later};
 use crate::entry::Entry;

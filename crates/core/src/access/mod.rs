@@ -16,7 +16,9 @@ mod passkeys;
 mod powers;
 mod quotas;
 mod rows;
+mod token_step;
 mod tokens;
+mod verified;
 mod vouching;
 
 pub use account::{Account, ConsoleStep, Passkey, PublicPasskey};
@@ -24,14 +26,15 @@ pub(crate) use approval::panels;
 pub use approval::{ApprovalStep, Export, ExportedTo};
 pub use change::RulesChange;
 pub(crate) use home::Elsewhere;
-pub use login_step::{KeySet, LoginStep, Verified};
+pub use login_step::{KeySet, LoginStep};
 pub use logins::Logins;
 pub(crate) use meter::{Allowance, DAY_MS, Full, MINUTE_MS, window};
 pub(crate) use passkeys::LostPasskeys;
 pub use powers::Power;
 pub(crate) use quotas::{Charged, Meters};
 pub(crate) use rows::RulesLoader;
-pub use tokens::{Token, TokenStep, TokenTerms};
+pub use token_step::{Token, TokenStep, TokenTerms};
+pub use verified::Verified;
 #[cfg(test)]
 pub(crate) use {
     logins::{Login, Row},

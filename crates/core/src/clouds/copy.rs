@@ -2,9 +2,9 @@
 
 use super::difference::Difference;
 use super::observed::{ObservedKey, RemoteState};
-use super::step::Wanted;
 use super::target::{Cloud, CloudTarget};
-use crate::codec::{self, Later};
+use super::wanted::Wanted;
+use crate::codec::Later;
 use crate::ids::{Revision, VersionNumber};
 use crate::keys::{Key, KeyVersion};
 use crate::lifecycle::KeyState;
@@ -63,12 +63,6 @@ impl CloudCopy {
             seen: ObservedKey::default(),
             later: Later::default(),
         }
-    }
-
-    /// The first half is the same for all copies of a target. The second half is random, so that nobody can prepare a key with it.
-    pub(crate) fn draw_mark(target: &KeyName, seed: &[u8; 32]) -> String {
-        let half = |digest: [u8; 16]| hex::encode(digest.split_at(8).0);
-        half(codec::digest(target)) + &half(codec::digest(&("copy", seed)))
     }
 
     pub fn wanted_of(&self, version: VersionNumber) -> Wanted {

@@ -1,8 +1,8 @@
 //! [`Difference`]: one way in which a key in a cloud is not as people want it.
 
-use super::copy::CloudCopy;
 use super::observed::{ObservedKey, RemoteState};
-use super::step::Wanted;
+use super::wanted::Wanted;
+use crate::codec;
 use crate::ids::VersionNumber;
 use crate::lifecycle::KeyState;
 use crate::names::KeyName;
@@ -29,10 +29,17 @@ pub enum Difference {
     Unwanted,
 }
 
+/// Generates the tag that marks a copy in a cloud.
+/// The first half is the same for all copies of a target. The second half is random, so that nobody can prepare a key with it.
+pub(super) fn draw_mark(target: &KeyName, seed: &[u8; 32]) -> String {
+    let half = |digest: [u8; 16]| hex::encode(digest.split_at(8).0);
+    half(codec::digest(target)) + &half(codec::digest(&("copy", seed)))
+}
+
 impl Difference {
     /// For a key that is no copy.
     pub fn of_other(target: &KeyName, seen: &ObservedKey) -> Option<Self> {
-        let ours = CloudCopy::draw_mark(target, &[0; 32]);
+        let ours = draw_mark(target, &[0; 32]);
         (seen.mark.get(..16) == ours.get(..16) && !seen.state.meets(Wanted::Deleted))
             .then_some(Self::Unwanted)
     }

@@ -13,14 +13,16 @@ mod reports;
 mod rows;
 mod step;
 mod target;
+mod wanted;
 
 pub use copy::{CloudCopy, OpenOrder};
 pub use difference::Difference;
 pub use observed::{ObservedKey, ObservedVersion, RemoteState};
 pub(crate) use rows::CLOUD_ROW;
 pub use rows::{TargetKeys, TargetStatus};
-pub use step::{CloudStep, CopyReport, Order, Report, Wanted};
+pub use step::{CloudStep, CopyReport, Order, Report};
 pub use target::{Cloud, CloudTarget, Trust};
+pub use wanted::Wanted;
 
 use crate::access::Access;
 use crate::audit::Note;

@@ -1,6 +1,6 @@
 //! [`ObservedKey`]: one key in a cloud, as the bridge has seen it. These are the bridge's words, and the bridge may lie.
 
-use super::step::Wanted;
+use super::wanted::Wanted;
 use crate::codec::{self, Later};
 use crate::ids::{TimeMs, VersionNumber};
 use crate::limits::{

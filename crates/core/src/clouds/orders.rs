@@ -2,10 +2,12 @@
 
 use super::Clouds;
 use super::copy::{CloudCopy, OpenOrder};
+use super::difference::draw_mark;
 use super::observed::RemoteState;
 use super::rows::TargetKeys;
-use super::step::{Order, Wanted};
+use super::step::Order;
 use super::target::{CloudTarget, Trust};
+use super::wanted::Wanted;
 use crate::access::Access;
 use crate::codec::Later;
 use crate::entry::Entry;
@@ -141,7 +143,7 @@ impl Clouds {
             keys.get(&order.key).ok_or(Refusal::Conflict)?,
             &self.target(&order.target)?.target,
         );
-        let new = || CloudCopy::new(key, CloudCopy::draw_mark(&order.target, &entry.seed));
+        let new = || CloudCopy::new(key, draw_mark(&order.target, &entry.seed));
         let mut copy = self
             .copy(&order.target, &order.key)
             .cloned()

@@ -3,7 +3,7 @@
 use super::Clouds;
 use super::copy::CloudCopy;
 use super::observed::{ObservedVersion, RemoteState};
-use super::step::Wanted;
+use super::wanted::Wanted;
 use crate::audit::{Replay, Replayed};
 use crate::codec::Later;
 use crate::ids::VersionNumber;

@@ -2,6 +2,7 @@
 
 use super::observed::{ObservedKey, is_text};
 use super::target::CloudTarget;
+use super::wanted::Wanted;
 use crate::codec::Later;
 use crate::descriptor::{About, Descriptor};
 use crate::ids::{Revision, VersionNumber};
@@ -13,14 +14,6 @@ use conclave_record::AuditOperation as Op;
 use conclave_record::details::{CloudOrder, TargetChange};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-
-/// The desired state of a copy, ordered by strictness.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Wanted {
-    Enabled,
-    Disabled,
-    Deleted,
-}
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CloudStep {
@@ -74,24 +67,6 @@ pub struct CopyReport {
     /// The order that the bridge has carried out, or 0.
     pub done: Revision,
     pub later: Later<()>,
-}
-
-impl Wanted {
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Enabled => "enabled",
-            Self::Disabled => "disabled",
-            Self::Deleted => "deleted",
-        }
-    }
-
-    pub(crate) fn act(self) -> Act {
-        match self {
-            Self::Enabled => Act::ExportKey,
-            Self::Disabled => Act::ChangeState,
-            Self::Deleted => Act::DestroyKey,
-        }
-    }
 }
 
 impl CloudStep {

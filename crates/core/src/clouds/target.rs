@@ -1,6 +1,6 @@
 //! [`CloudTarget`]: a place in a cloud that holds keys.
 
-use super::step::Wanted;
+use super::wanted::Wanted;
 use crate::algorithm::{Algorithm, Mechanism, ReceivingKind};
 use crate::codec::Later;
 use crate::ids::Revision;

@@ -1,7 +1,7 @@
 //! Which backups the cluster allows, and what it knows of its newest one (docs/adr/0029).
 
 use super::Custodians;
-use super::handover::HandoverKind;
+use super::handover_kind::HandoverKind;
 use crate::codec::Later;
 use crate::descriptor::{About, Descriptor};
 use crate::entry::Entry;

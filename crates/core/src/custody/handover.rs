@@ -4,6 +4,7 @@
 //! custody. When all new custodians have confirmed their shares, one log entry replaces the old custody with the new one.
 
 use super::backup::Backup;
+use super::handover_kind::HandoverKind;
 use super::set::Custody;
 use crate::codec::{Later, later_fields};
 use crate::descriptor::{About, By, Descriptor};
@@ -19,26 +20,6 @@ use conclave_record::details::LostCustodian;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum HandoverKind {
-    /// New shares of the same root key.
-    Reshare,
-    /// A new root key, with new shares and a new software KEK.
-    RotateRoot,
-    /// A new software KEK. The shares stay.
-    RotateKek,
-}
-
-impl HandoverKind {
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Reshare => "reshare",
-            Self::RotateRoot => "rotate-root",
-            Self::RotateKek => "rotate-kek",
-        }
-    }
-}
 
 /// The kind of a handover that replaces the secrets, in its digest and its audit record.
 pub fn replace_secrets_kind(kind: &str, overlap_ms: u64) -> String {

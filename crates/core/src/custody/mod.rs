@@ -4,6 +4,7 @@ mod backup;
 mod ceremony;
 mod chain;
 mod handover;
+mod handover_kind;
 mod hsm_keks;
 mod renewal;
 mod seal;
@@ -14,19 +15,20 @@ mod steps;
 
 pub use backup::{Backup, BackupStep};
 pub use handover::{
-    Drawn, Handover, HandoverFields, HandoverKind, HandoverStep, OldSet, Renewal, Succession,
-    SuccessionFields, handover_digest, replace_secrets_kind,
+    Drawn, Handover, HandoverFields, HandoverStep, OldSet, Renewal, Succession, SuccessionFields,
+    handover_digest, replace_secrets_kind,
 };
+pub use handover_kind::HandoverKind;
 pub use hsm_keks::{
     HsmCard, HsmExchange, HsmKekEvent, HsmKekStep, HsmKeks, HsmNews, HsmReceiver, Parcel, TakenKek,
 };
 pub(crate) use renewal::UnderKek;
 pub use seal::CustodyEvent;
-pub use service::{OldCredentials, WrappedService};
-pub use set::{Custodian, Custody, CustodyFields, RootWrapped};
+pub use service::OldCredentials;
+pub use set::{Custodian, Custody, CustodyFields, RootWrapped, Signers, WrappedService};
 pub use signers::{
-    CustodianSignature, RequireSignatures, Signatures, Signers, authority_decision,
-    custodian_statement, require_signatures_digest,
+    CustodianSignature, RequireSignatures, Signatures, authority_decision, custodian_statement,
+    require_signatures_digest,
 };
 
 use crate::codec::Later;

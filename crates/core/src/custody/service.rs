@@ -2,11 +2,11 @@
 //! (docs/adr/0070).
 
 use super::Custodians;
-use super::handover::{Handover, HandoverKind};
-use super::set::Custody;
+use super::handover::Handover;
+use super::handover_kind::HandoverKind;
+use super::set::{Custody, WrappedService};
 use crate::codec::Later;
 use crate::ids::{CredentialId, TimeMs};
-use crate::limits::WRAPPED_BYTES_MAX;
 use crate::refusal::LoginRefusal;
 use crate::rows::Table;
 use crate::rules::{Identity, Rule};
@@ -15,24 +15,6 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 pub(super) const OLD_CREDENTIALS_ROW: &[u8] = b"old-credentials";
-
-/// A custody without one derives the same keys from its integrity key, with one key for all credentials.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WrappedService {
-    /// How often the secrets were replaced.
-    pub number: u32,
-    /// Under the secrets KEK.
-    pub secret: Vec<u8>,
-    /// Binds the other fields to the secret.
-    pub tag: Vec<u8>,
-    /// The service key before this one, under a key that the secret gives. Empty if `number` is 0.
-    pub previous: Vec<u8>,
-    /// The Ed25519 key that verifies the certificates of logins.
-    pub login_authority: [u8; 32],
-    /// How long the credentials of the previous key last after the replacement.
-    pub overlap_ms: u64,
-    pub later: Later<()>,
-}
 
 /// The credentials that had a rule when the service secret was last replaced. The previous key proves these, and no others.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,13 +36,6 @@ impl Custody {
     /// How often the service secret was replaced.
     pub fn service_number(&self) -> u32 {
         self.service().map_or(0, |it| it.number)
-    }
-}
-
-impl WrappedService {
-    pub(super) fn is_bounded(&self) -> bool {
-        let parts = [&self.secret, &self.tag, &self.previous];
-        parts.iter().all(|it| it.len() <= WRAPPED_BYTES_MAX)
     }
 }
 

@@ -1,11 +1,9 @@
 //! The public part of the root key's custody: who holds the shares, and the wrapped keys that depend on the root key.
 
-use super::service::WrappedService;
-use super::signers::Signers;
 use crate::codec::{Later, later_fields};
 use crate::ids::{Generation, SetId};
 use crate::level::{Feature, Level};
-use crate::limits::{CUSTODIANS_MAX, RECIPIENT_BYTES_MAX, TEXT_BYTES_MAX};
+use crate::limits::{CUSTODIANS_MAX, RECIPIENT_BYTES_MAX, TEXT_BYTES_MAX, WRAPPED_BYTES_MAX};
 use crate::material::Wrapped;
 use crate::names::PrincipalName;
 use crate::refusal::Missing;
@@ -158,4 +156,41 @@ impl Custody {
         let waits = self.custodians.iter().filter(|it| !it.confirmed);
         Missing::of(waits.map(|it| &it.name))
     }
+}
+
+/// A custody without one derives the same keys from its integrity key, with one key for all credentials.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WrappedService {
+    /// How often the secrets were replaced.
+    pub number: u32,
+    /// Under the secrets KEK.
+    pub secret: Vec<u8>,
+    /// Binds the other fields to the secret.
+    pub tag: Vec<u8>,
+    /// The service key before this one, under a key that the secret gives. Empty if `number` is 0.
+    pub previous: Vec<u8>,
+    /// The Ed25519 key that verifies the certificates of logins.
+    pub login_authority: [u8; 32],
+    /// How long the credentials of the previous key last after the replacement.
+    pub overlap_ms: u64,
+    pub later: Later<()>,
+}
+
+impl WrappedService {
+    pub(super) fn is_bounded(&self) -> bool {
+        let parts = [&self.secret, &self.tag, &self.previous];
+        parts.iter().all(|it| it.len() <= WRAPPED_BYTES_MAX)
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Signers {
+    /// The SHA-256 of each custodian's public key, in the order of the shares.
+    pub keys: Vec<[u8; 32]>,
+    /// The SHA-256 of each decision that still holds, although these custodians have not signed it: the links of regions from before
+    /// this set, or from before the cluster required signatures.
+    pub inherited: BTreeSet<[u8; 32]>,
+    /// Authenticates [`Custody::signers_digest`]. Only somebody with the root key can make it.
+    pub anchor: Vec<u8>,
+    pub later: Later<()>,
 }

@@ -2,8 +2,8 @@
 //! first check [`Signers::anchor`], because an attacker may have written the keys.
 
 use super::Custodians;
-use super::set::Custody;
-use crate::codec::{self, Later};
+use super::set::{Custody, Signers};
+use crate::codec;
 use crate::entry::Verify;
 use crate::ids::{ClusterId, SetId, TimeMs};
 use crate::limits::{REGIONS_MAX, WRAPPED_BYTES_MAX};
@@ -14,18 +14,6 @@ use conclave_record::Signature;
 use conclave_types::sha256;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Signers {
-    /// The SHA-256 of each custodian's public key, in the order of the shares.
-    pub keys: Vec<[u8; 32]>,
-    /// The SHA-256 of each decision that still holds, although these custodians have not signed it: the links of regions from before
-    /// this set, or from before the cluster required signatures.
-    pub inherited: BTreeSet<[u8; 32]>,
-    /// Authenticates [`Custody::signers_digest`]. Only somebody with the root key can make it.
-    pub anchor: Vec<u8>,
-    pub later: Later<()>,
-}
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CustodianSignature {

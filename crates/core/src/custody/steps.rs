@@ -2,7 +2,8 @@
 
 use super::Custodians;
 use super::chain::signed_lines;
-use super::handover::{Drawn, Handover, HandoverKind, HandoverStep, OldSet, Renewal, Succession};
+use super::handover::{Drawn, Handover, HandoverStep, OldSet, Renewal, Succession};
+use super::handover_kind::HandoverKind;
 use super::renewal::UnderKek;
 use super::service::service_fits;
 use super::set::Custody;

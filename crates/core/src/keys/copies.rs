@@ -2,7 +2,7 @@
 
 use super::Keys;
 use super::data_key::{DataKey, is_wrapped_data_key};
-use super::destruction::{Destroyed, Destruction};
+use super::destroyed::{Destroyed, Destruction};
 use super::key::{Key, Versions};
 use super::release::name_after_release;
 use super::sharing::{KeyCopy, check_shareable};

@@ -1,10 +1,10 @@
 //! Creates keys, and adds versions to them.
 
 use super::Keys;
-use super::data_key::RewrapPolicy;
 use super::fields::SpecFields;
 use super::key::{Key, KeyInfo, KeyVersion, KeyView, Usage, Versions};
 use super::origin::Origin;
+use super::rewrap_policy::RewrapPolicy;
 use super::sharing::check_shareable;
 use crate::algorithm::{Algorithm, Protection, Purpose};
 use crate::codec::Later;

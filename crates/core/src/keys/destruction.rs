@@ -1,13 +1,14 @@
 //! Destruction of keys: scheduled, done at its date, and then erased by every node.
 
 use super::Keys;
+use super::destroyed::{Destroyed, Destruction};
 use super::key::{Key, KeyView};
 use super::states::describe_key;
 use crate::access::Access;
 use crate::audit::Note;
 use crate::entry::Entry;
 use crate::erasure::Cause;
-use crate::ids::{AuditSequence, Revision, TimeMs, VersionNumber};
+use crate::ids::{AuditSequence, TimeMs, VersionNumber};
 use crate::lifecycle::{KeyState, Life, Transition};
 use crate::limits::{DESTRUCTION_ROUND_MS, DESTRUCTION_ROUNDS_APART_MS, TICK_WORK_MAX};
 use crate::names::KeyName;
@@ -16,26 +17,6 @@ use crate::refusal::Refusal;
 use crate::rows::Rows;
 use crate::shared::Shared;
 use conclave_record::details::{Detail, StateChange};
-use serde::{Deserialize, Serialize};
-
-/// The scheduled or completed destruction of a key or a version.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Destruction {
-    /// When the destruction is due, or when it was done.
-    pub at: TimeMs,
-    /// The audit record of the request.
-    pub asked: AuditSequence,
-    pub done: Option<Destroyed>,
-}
-
-/// A completed destruction: the material is gone from the state. Nodes then erase it from their disks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Destroyed {
-    /// The audit record of the destruction.
-    pub record: AuditSequence,
-    /// The key's revision right after the destruction.
-    pub revision: Revision,
-}
 
 impl Keys {
     /// `None` unless the cluster is for development.

@@ -1,7 +1,7 @@
 //! What the erasure of backups needs to know of keys, and what a restore makes of an erased version (docs/adr/0074).
 
 use super::Keys;
-use super::destruction::{Destroyed, Destruction};
+use super::destroyed::{Destroyed, Destruction};
 use super::key::KeyVersion;
 use super::rows::{version_of, version_row};
 use crate::access::Access;

@@ -1,9 +1,9 @@
 //! Keys and their versions. Their states are in [`crate::lifecycle`].
 
-use super::data_key::RewrapPolicy;
-use super::destruction::Destruction;
+use super::destroyed::Destruction;
 use super::fields::KeyFields;
 use super::origin::ViewFields;
+use super::rewrap_policy::RewrapPolicy;
 use crate::algorithm::{Algorithm, Protection};
 use crate::codec::Later;
 use crate::context::Labels;

@@ -5,7 +5,6 @@ use super::Keys;
 use super::data_key_life::LifeStep;
 use super::erased_backups::ErasedRows;
 use super::key::Key;
-use super::restore_states::Part;
 use crate::audit::{Note, Replay, Replayed};
 use crate::context::Labels;
 use crate::entry::Entry;
@@ -18,6 +17,9 @@ use crate::shared::Shared;
 use conclave_record::details::NewMaterial;
 use conclave_record::{AuditOperation as Op, AuditRecord};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// A key as a whole, or one of its versions.
+pub(super) type Part = (KeyId, Option<VersionNumber>);
 
 /// What a restore remembers from one record to the next.
 #[derive(Clone, Debug, Default)]

@@ -1,9 +1,9 @@
 //! Replays the changes of state of keys. No record may end for good what the backup can open, if its replacement is lost.
 
 use super::Keys;
-use super::destruction::Destruction;
+use super::destroyed::Destruction;
 use super::key::Key;
-use super::restore::Restoration;
+use super::restore::{Part, Restoration};
 use super::states::life_of;
 use crate::access::Access;
 use crate::audit::{Note, Replay, Replayed};
@@ -14,9 +14,6 @@ use crate::limits::{DESTRUCTION_WAIT_MS, SPARED_DESTRUCTION_WAIT_MS};
 use crate::shared::Shared;
 use conclave_record::details::StateChange;
 use conclave_record::{AuditOperation, AuditRecord, UnreadableRecord};
-
-/// A key as a whole, or one of its versions.
-pub(super) type Part = (KeyId, Option<VersionNumber>);
 
 impl Keys {
     /// Notes the state that the audit log shows, also if the change is not made. Returns the details of the record.

@@ -2,8 +2,9 @@
 //! versions.
 
 use super::Keys;
-use super::data_key::{DataKey, RewrapPolicy, Rewrapped, extra_bytes, is_wrapped_data_key};
+use super::data_key::{DataKey, Rewrapped, extra_bytes, is_wrapped_data_key};
 use super::key::{Key, KeyView};
+use super::rewrap_policy::RewrapPolicy;
 use crate::access::Access;
 use crate::audit::Note;
 use crate::entry::Entry;

@@ -3,7 +3,7 @@
 use super::Keys;
 use super::aliases::Alias;
 use super::data_key::DataKey;
-use super::destruction::Destruction;
+use super::destroyed::Destruction;
 use super::import_job::ImportJob;
 use super::key::{Key, KeyInfo, KeyVersion, Usage, Versions};
 use super::origin::Origin;

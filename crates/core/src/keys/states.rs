@@ -1,7 +1,7 @@
 //! Moves keys and versions from one lifecycle state to another.
 
 use super::Keys;
-use super::destruction::Destruction;
+use super::destroyed::Destruction;
 use super::key::{Key, KeyVersion, KeyView};
 use crate::audit::Note;
 use crate::entry::Entry;

@@ -2,7 +2,7 @@
 
 use super::Keys;
 use super::create::check_room_for_version;
-use super::destruction::Destruction;
+use super::destroyed::Destruction;
 use super::key::Key;
 use crate::access::Access;
 use crate::audit::Note;

@@ -2,7 +2,7 @@
 //! does only what is left.
 
 use super::Keys;
-use super::destruction::Destruction;
+use super::destroyed::Destruction;
 use super::fields::UpdateFields;
 use super::key::Key;
 use super::states::{describe_key, life_of};

@@ -1,7 +1,7 @@
 //! What a cluster tells the other site of its pair, or its former home, and what becomes of this in the log
 //! (docs/internals/format/link.md).
 
-use super::messages::{Contact, Offer, are_addresses};
+use super::offer::{Contact, Offer, are_addresses};
 use super::pair::Site;
 use crate::codec::{self, DecodeError, Later};
 use crate::ids::{Fingerprint, Revision};

@@ -1,29 +1,13 @@
 //! What has changed in a shared keyring, so that home sends a region only what it lacks.
 
+use super::cursor::{Cursor, Item};
 use super::messages::Update;
 use crate::ids::{DataKeyId, KeyId, Revision};
 use crate::keys::{Key, Keys};
 use crate::limits::FEED_PAGE_BYTES;
-use crate::names::{KeyName, KeyringName};
+use crate::names::KeyringName;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Item {
-    Key(KeyId),
-    DataKey(DataKeyId),
-}
-
-/// The last item that a region has.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Cursor {
-    #[default]
-    Start,
-    /// The first copy goes through the keys by name, and through the data keys of each.
-    Copying(KeyName, Option<DataKeyId>),
-    /// Then the region follows the changes. `None` stands for all items of this revision.
-    Following(Revision, Option<Item>),
-}
 
 /// The last change of each item that some region may still lack.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

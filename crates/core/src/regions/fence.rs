@@ -1,7 +1,7 @@
 //! What a home knows after it has heard that another cluster has taken its keyrings over (docs/adr/0079).
 
 use super::link::ShareTerms;
-use super::messages::Offer;
+use super::offer::Offer;
 use super::votes::Votes;
 use crate::codec::Later;
 use crate::ids::Revision;

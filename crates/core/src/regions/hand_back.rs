@@ -1,7 +1,8 @@
 //! A region that has keys from an earlier link gives its new home what this home lacks, before it erases anything (docs/adr/0065).
 
 use super::Regions;
-use super::feed::{Cursor, Page};
+use super::cursor::Cursor;
+use super::feed::Page;
 use super::link::{Link, LinkState};
 use super::messages::{Request, Update};
 use crate::ids::Fingerprint;

@@ -1,7 +1,8 @@
 //! What a region knows of its home. Home's keys are in [`crate::Keys`], and home's rules in [`crate::Access`].
 
 use super::credential_keys::CredentialKeys;
-use super::messages::{Contact, OtherSite, Position, Request, RequestFields};
+use super::messages::{OtherSite, Position, Request, RequestFields};
+use super::offer::Contact;
 use super::pair::Partner;
 use super::votes::Votes;
 use crate::codec::{self, Later};

@@ -1,7 +1,7 @@
 //! What home knows of one region.
 
 use super::lease::Leases;
-use super::messages::{Contact, Offer};
+use super::offer::{Contact, Offer};
 use super::votes::Votes;
 use super::voucher::Voucher;
 use crate::audit::Note;

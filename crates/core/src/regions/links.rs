@@ -2,7 +2,7 @@
 
 use super::Regions;
 use super::link::{Link, LinkState, Share, ShareState};
-use super::messages::Offer;
+use super::offer::Offer;
 use super::votes::{Ballot, Votes};
 use crate::audit::Note;
 use crate::entry::Entry;

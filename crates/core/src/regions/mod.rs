@@ -3,6 +3,7 @@
 
 mod announcement;
 mod credential_keys;
+mod cursor;
 mod decision;
 mod feed;
 mod fence;
@@ -14,6 +15,7 @@ mod lease;
 mod link;
 mod links;
 mod messages;
+mod offer;
 mod pair;
 mod pending;
 mod quotas;
@@ -29,9 +31,9 @@ mod voucher;
 pub use announcement::{Announcement, Answer, Claim, PairEvent};
 pub use conclave_types::Trust;
 pub use credential_keys::{CredentialKeys, CredentialKeysFields, CredentialKeysId};
+pub use cursor::{Cursor, Item};
 pub(crate) use decision::authorities;
 pub use decision::{Decision, authority_digests};
-pub use feed::{Cursor, Item};
 pub use fence::Fence;
 pub use forwarded::{ForwardedCall, Topic};
 pub(crate) use hand_back::kept_items;
@@ -40,9 +42,10 @@ pub use lease::{Grant, Lease, Leases, Timer};
 pub use link::{Link, LinkState, Share, ShareFields, ShareState, ShareTerms};
 pub(crate) use links::unbound;
 pub use messages::{
-    Contact, Grants, HandBack, Moved, Offer, OfferFields, OtherSite, Position, PossessionProof,
-    Reply, Request, RequestFields, Update, is_trust_bounded,
+    Grants, HandBack, Moved, OtherSite, Position, PossessionProof, Reply, Request, RequestFields,
+    Update,
 };
+pub use offer::{Contact, Offer, OfferFields, is_trust_bounded};
 pub use pair::{Handover, Partner, Proposal, Site};
 pub use pending::Extent;
 pub(crate) use rows::{REGION_ROW, RegionsLoader};

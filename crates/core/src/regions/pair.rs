@@ -2,7 +2,7 @@
 //! the other.
 
 use super::link::{Link, ShareTerms};
-use super::messages::{Contact, Offer, are_addresses};
+use super::offer::{Contact, Offer, are_addresses};
 use super::votes::Votes;
 use super::voucher::PairProof;
 use crate::codec::{self, Later};

@@ -1,7 +1,7 @@
 //! At home: the regions for which an answer must wait. Only a change that can take a right away needs their word (docs/adr/0061).
 
 use super::Regions;
-use super::feed::Item;
+use super::cursor::Item;
 use super::link::Share;
 use crate::ids::{DataKeyId, Revision};
 use crate::names::{KeyringName, RegionName};

@@ -2,11 +2,13 @@
 
 use super::Regions;
 use super::credential_keys::CredentialKeys;
-use super::feed::{Feed, Item};
+use super::cursor::Item;
+use super::feed::Feed;
 use super::fence::Fence;
 use super::home::Home;
 use super::link::Link;
-use super::messages::{Contact, OtherSite};
+use super::messages::OtherSite;
+use super::offer::Contact;
 use super::pair::Proposal;
 use crate::access::Access;
 use crate::codec::{self, Later};

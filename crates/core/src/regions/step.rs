@@ -2,7 +2,8 @@
 
 use super::announcement::PairEvent;
 use super::decision::Decision;
-use super::messages::{Contact, Offer, Request, Update, are_addresses, is_trust_bounded};
+use super::messages::{Request, Update};
+use super::offer::{Contact, Offer, are_addresses, is_trust_bounded};
 use super::votes::{Proof, Vote};
 use crate::codec::Later;
 use crate::custody::{CustodianSignature, HsmNews};

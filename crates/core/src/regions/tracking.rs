@@ -2,7 +2,7 @@
 //! forgotten.
 
 use super::Regions;
-use super::feed::Item;
+use super::cursor::Item;
 use crate::access::{Access, Logins};
 use crate::entry::Entry;
 use crate::ids::{DataKeyId, KeyId, Revision};

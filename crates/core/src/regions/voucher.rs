@@ -1,6 +1,6 @@
 //! Why a cluster may give keys to a link that its own custodians have not voted on (docs/adr/0079).
 
-use super::messages::Offer;
+use super::offer::Offer;
 use crate::custody::Signatures;
 use crate::ids::{Fingerprint, Revision};
 use serde::{Deserialize, Serialize};

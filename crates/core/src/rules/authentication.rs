@@ -1,10 +1,6 @@
-//! Who acts, and what a caller's proof is worth at a place in the log.
+//! What a caller's proof is worth at a place in the log.
 
-use super::act::Act;
-use super::forbidden::Forbidden;
-use super::rule::Scope;
-use crate::names::PrincipalName;
-use conclave_types::Authentication;
+use super::scope::Scope;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -38,24 +34,6 @@ impl Standing<'_> {
             Err(why)
         } else {
             Ok(())
-        }
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Actor {
-    /// A workload or a person.
-    Principal(PrincipalName, Authentication),
-    /// A node, for changes that it makes by itself.
-    Node,
-}
-
-impl Actor {
-    /// Refuses nodes, because only principals have shares and give approvals.
-    pub(crate) fn principal(&self) -> Result<&PrincipalName, Forbidden> {
-        match self {
-            Self::Principal(name, _) => Ok(name),
-            Self::Node => Err(Act::Unseal.into()),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::act::{Act, On};
 use super::authentication::Standing;
-use super::rule::{EVERY, Scope};
+use super::scope::{EVERY, Scope};
 use crate::context::{EncryptionContext, Labels, Pairs};
 use crate::ids::TimeMs;
 use crate::names::{KeyName, PrincipalName};

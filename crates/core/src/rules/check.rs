@@ -1,8 +1,9 @@
 //! Why a line is no rule.
 
 use super::act::{Act, On};
-use super::identity::{Identity, SPIFFE, trust_domain};
-use super::rule::{ACTS, Condition, Effect, Rule, Scope};
+use super::identity::{SPIFFE, trust_domain};
+use super::rule::{ACTS, Condition, Effect, Identity, Rule};
+use super::scope::Scope;
 use crate::limits::{APPROVERS_MAX, RULE_BYTES_MAX, RULE_CONDITIONS_MAX};
 use crate::names::NameError;
 use thiserror::Error;

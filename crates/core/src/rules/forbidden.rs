@@ -2,7 +2,8 @@
 
 use super::act::{Act, On};
 use super::authentication::Ended;
-use super::rule::{Rule, Scope};
+use super::rule::Rule;
+use super::scope::Scope;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 

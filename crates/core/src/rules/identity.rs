@@ -1,35 +1,13 @@
 //! The rules that say who a caller is: issuers, bindings, credentials and revoked certificates (docs/security/authentication.md). A name counts in
 //! the whole cluster, so all these rules are on `*`.
 
-use super::rule::{Effect, Rule, Scope};
+use super::rule::{Effect, Identity, Rule};
+use super::scope::Scope;
 use crate::ids::{CredentialId, TimeMs};
 use crate::names::PrincipalName;
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 pub const SPIFFE: &str = "spiffe://";
-
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Identity {
-    /// The rule has no principal.
-    Issuer {
-        url: String,
-        /// `None` for the cluster's id.
-        audience: Option<String>,
-    },
-    Binding {
-        issuer: String,
-        /// A token must have all of them. One of them is `sub`.
-        claims: BTreeMap<String, String>,
-    },
-    Credential {
-        id: CredentialId,
-        scope: Scope,
-        until: TimeMs,
-    },
-    /// The SHA-256 of a certificate's public key, in hexadecimal. The rule has no principal.
-    Revoked(String),
-}
 
 impl Rule {
     pub fn of_identity(principal: Option<PrincipalName>, identity: Identity) -> Self {

@@ -2,6 +2,7 @@
 //! name their permissions in it. [`crate::access`] keeps the rules and decides.
 
 mod act;
+mod actor;
 mod authentication;
 mod call;
 mod check;
@@ -9,16 +10,19 @@ mod forbidden;
 mod identity;
 mod parse;
 mod rule;
+mod scope;
 mod show;
 mod words;
 
 pub(crate) use act::On;
 pub use act::{Act, Acts};
-pub use authentication::{Actor, Ended, Standing};
+pub use actor::Actor;
+pub use authentication::{Ended, Standing};
 pub use call::{Call, Target};
 pub use check::RuleError;
 pub use conclave_types::{Authentication, Vouched};
 pub use forbidden::{Forbidden, Why};
-pub use identity::{Identity, SPIFFE, trust_domain};
-pub(crate) use rule::EVERY;
-pub use rule::{ACTS, Condition, Effect, Hours, Quota, Requirement, Rule, Scope};
+pub use identity::{SPIFFE, trust_domain};
+pub use rule::{ACTS, Condition, Effect, Hours, Identity, Quota, Requirement, Rule};
+pub(crate) use scope::EVERY;
+pub use scope::Scope;

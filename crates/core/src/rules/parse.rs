@@ -2,8 +2,8 @@
 
 use super::act::{Act, Acts};
 use super::check::{RuleError, check};
-use super::identity::Identity;
-use super::rule::{Condition, EVERY, Effect, Hours, Quota, Requirement, Rule, Scope};
+use super::rule::{Condition, Effect, Hours, Identity, Quota, Requirement, Rule};
+use super::scope::{EVERY, Scope};
 use super::words::{
     credential, days, fingerprint, is_hexadecimal, minutes, network, offset, rate, time, unquote,
     url,

@@ -2,18 +2,15 @@
 
 use super::act::{Act, Acts, On};
 use super::call::{Call, Target, has};
-use super::identity::Identity;
+use super::scope::{EVERY, Scope};
 use crate::codec::Later;
-use crate::ids::TimeMs;
+use crate::ids::{CredentialId, TimeMs};
 use crate::level::{Feature, Level};
-use crate::names::{KeyName, KeyringName, PrincipalName};
+use crate::names::PrincipalName;
 use serde::{Deserialize, Deserializer, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroU64;
-
-/// Stands for all principals, or for all keyrings. No name has this character.
-pub(crate) const EVERY: &str = "*";
 
 pub(super) const DAY_MINUTES: u16 = 24 * 60;
 
@@ -47,14 +44,6 @@ pub enum Effect {
     Admit,
     /// The rule is on `*`, and has no acts.
     Identity(Box<Identity>),
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Scope {
-    /// Every keyring, and the cluster itself.
-    All,
-    Keyring(KeyringName),
-    Key(KeyName),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -175,29 +164,11 @@ impl Rule {
 }
 
 impl Scope {
-    /// The keyring's name, or `*`.
-    pub fn keyring(&self) -> &str {
-        match self {
-            Self::All => EVERY,
-            Self::Keyring(name) => name.as_str(),
-            Self::Key(name) => name.keyring_str(),
-        }
-    }
-
     pub(crate) fn contains(&self, target: Target<'_>) -> bool {
         match self {
             Self::All => true,
             Self::Keyring(name) => name.as_str() == target.keyring,
             Self::Key(name) => target.is_key(name),
-        }
-    }
-
-    /// For a key, its keyring. A caller needs `access` there to change the rules on this scope.
-    #[must_use]
-    pub fn home(&self) -> Self {
-        match self {
-            Self::All | Self::Keyring(_) => self.clone(),
-            Self::Key(name) => Self::Keyring(name.keyring()),
         }
     }
 }
@@ -294,3 +265,25 @@ pub const ACTS: [Act; 13] = [
     Act::ImportKey,
     Act::ManageMembers,
 ];
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Identity {
+    /// The rule has no principal.
+    Issuer {
+        url: String,
+        /// `None` for the cluster's id.
+        audience: Option<String>,
+    },
+    Binding {
+        issuer: String,
+        /// A token must have all of them. One of them is `sub`.
+        claims: BTreeMap<String, String>,
+    },
+    Credential {
+        id: CredentialId,
+        scope: Scope,
+        until: TimeMs,
+    },
+    /// The SHA-256 of a certificate's public key, in hexadecimal. The rule has no principal.
+    Revoked(String),
+}

@@ -1,7 +1,7 @@
 //! Writes rules as text. A rule has one written form, and reading this form gives the same rule.
 
-use super::identity::Identity;
-use super::rule::{Condition, Effect, Hours, Quota, Requirement, Rule, Scope};
+use super::rule::{Condition, Effect, Hours, Identity, Quota, Requirement, Rule};
+use super::scope::Scope;
 use crate::ids::TimeMs;
 use crate::names::PrincipalName;
 use prost_types::Timestamp;

@@ -5,8 +5,8 @@
 
 use super::dialect::Session;
 use super::error::Fault;
-use super::offers::with_pair;
 use super::spki::{self, RSA_EXPONENT};
+use super::trial_pair::with_pair;
 use super::{objects, private};
 use conclave_env::hsm::{OaepHash, RsaSize, check_length};
 use conclave_env::{HsmError, HsmKeyKind};

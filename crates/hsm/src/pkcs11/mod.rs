@@ -30,6 +30,7 @@ mod seal;
 mod spki;
 mod table;
 mod transport;
+mod trial_pair;
 
 use crate::limits::{
     CALLS_TOGETHER_MAX, CERTIFICATE_SIGNATURES_MAX, HMAC_MESSAGE_BYTES_MAX, IMPORTED_BYTES_MAX,

@@ -11,10 +11,9 @@ use super::kek::with_kek;
 use super::link::{Link, OWNER};
 use super::module::{self, Listed};
 use super::objects::Held;
+use super::trial_pair::with_pair;
 use super::{import, labels, objects, point, private};
-use conclave_env::hsm::{
-    EcCurve, Hash, OaepHash, RsaSize, SignatureScheme, WrappedPair, check_offered,
-};
+use conclave_env::hsm::{EcCurve, Hash, OaepHash, RsaSize, SignatureScheme, check_offered};
 use conclave_env::limits::KEY_BYTES;
 use conclave_env::{HsmError, HsmKeyKind};
 use cryptoki::mechanism::MechanismType;
@@ -326,19 +325,6 @@ fn prove_mac(session: &Session, hash: Hash) -> Result<(), Fault> {
         objects::with_temporary(session, object, || {
             objects::hmac(session, Held { object, kind }, hash, b"message").map(|_| ())
         })
-    })
-}
-
-/// Makes a pair, wraps and unwraps it, and runs something with it.
-pub(super) fn with_pair(
-    session: &Session,
-    kind: HsmKeyKind,
-    run: impl FnOnce(Held, &WrappedPair) -> Result<(), Fault>,
-) -> Result<(), Fault> {
-    with_kek(session, |kek| {
-        let pair = private::generate_wrapped(session, kek.of(kind), kind)?;
-        let object = private::unwrap(session, kek.of(kind), &pair.private, kind)?;
-        objects::with_temporary(session, object, || run(Held { object, kind }, &pair))
     })
 }
 

@@ -3,20 +3,19 @@
 //! Several entries go into one batch, together with the applied log id and the membership. So the rows and the applied log id still
 //! match after a crash. Nothing is synced: after a crash, the log replays the lost entries.
 
-use super::rows::{self, Position};
 use super::runs::{self, Run};
-use super::sending::Sending;
 use super::snapshot::{Held, Loaded, SnapshotBuilder, SnapshotData};
+use super::{Machine, StateMachine, rows};
 use crate::error::RaftError;
 use crate::level::TooOld;
 use crate::limits::{APPLY_ENTRIES_MAX, DIGESTS_KEPT};
 use crate::slot::StoreSlot;
 use crate::standing::Standing;
 use crate::types::{Applied, LogId, Opaque, Payload, SnapshotMeta, StoredMembership, Types};
-use conclave_core::audit::{Hash, Subtree};
+use conclave_core::audit::Hash;
 use conclave_core::members::Members;
 use conclave_core::{
-    AuditSequence, Body, Command, Level, LogIndex, NodeId, Outcome, Revision, State, Table, Verify,
+    AuditSequence, Body, Command, Level, LogIndex, NodeId, Outcome, State, Table, Verify,
 };
 use conclave_env::blocking::block_in_place;
 use conclave_env::{Archive, StoreError};
@@ -25,62 +24,12 @@ use openraft::OptionalSend;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine, Snapshot};
 use openraft::type_config::alias::SnapshotOf;
 use parking_lot::{Mutex, RwLock};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use tokio::sync::watch;
-
-/// The replicated state of this node. Clones share it.
-#[derive(Clone)]
-pub(crate) struct StateMachine(pub(super) Arc<Machine>);
-
-/// The part that the clones share. Take locks in the order of the fields.
-pub(super) struct Machine {
-    /// The highest level that this node supports.
-    pub(super) newest: Level,
-    verify: Verify,
-    pub(super) slot: Arc<StoreSlot>,
-    pub(super) state: RwLock<State>,
-    pub(super) place: Mutex<Position>,
-    /// The newest snapshot that other nodes may get.
-    pub(super) held: Mutex<Option<Held>>,
-    pub(super) sending: Mutex<Option<Sending>>,
-    /// Followers that got a snapshot and may still need the log after it.
-    pub(super) sent_to: Mutex<BTreeSet<NodeId>>,
-    /// Entries before this one are kept for no follower.
-    pub(super) kept: AtomicU64,
-    pub(super) applied: watch::Sender<LogIndex>,
-    /// A copy from the state, so that messages of other nodes do not wait while entries are applied.
-    pub(super) members: watch::Sender<Arc<Members>>,
-    /// Digests of the state at the last places where nodes compared their states.
-    pub(super) digests: watch::Sender<BTreeMap<LogIndex, Hash>>,
-    /// Whether the state that was loaded last is the same as the cluster's.
-    pub(super) standing: watch::Sender<Standing>,
-    /// The files of the state contain nothing that was destroyed or forgotten up to here. This is not stored, so a node erases
-    /// again after a start.
-    pub(super) clean: Mutex<Revision>,
-    /// Held while a snapshot is taken or installed.
-    pub(super) taking: tokio::sync::Mutex<()>,
-    /// Held while an arriving snapshot is on the disk but not installed.
-    pub(super) arriving: tokio::sync::Mutex<()>,
-    /// The last entry of the snapshot that has partly arrived. `None` if this is unknown, because the parts arrived before a
-    /// restart.
-    pub(super) received: Mutex<Option<LogIndex>>,
-    /// Pages and proofs read the same tile many times.
-    pub(super) last_tile: Last<(Subtree, Hash), Run>,
-    /// The roots of an archived segment's tiles, by the root of the segment.
-    pub(super) last_roots: Last<Hash, Vec<Hash>>,
-    pub(super) archive: Option<Arc<dyn Archive>>,
-    /// The segment after the last one that this node has found in the archive since it started.
-    pub(super) checked: AtomicU64,
-    /// How many segments were archived when this node last dropped its copies. 0 after a start.
-    pub(super) followed: AtomicU64,
-    pub(super) damaged_segment: watch::Sender<u64>,
-}
-
-type Last<K, V> = Mutex<Option<(K, Arc<V>)>>;
 
 fn index_of(log_id: Option<&LogId>) -> LogIndex {
     LogIndex(log_id.map_or(0, |id| id.index))

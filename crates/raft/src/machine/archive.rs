@@ -2,31 +2,19 @@
 //!
 //! The database keeps the root of each segment for ever. Everything from the archive is checked against this root.
 
-use super::apply::{Machine, StateMachine};
-use super::proof::root_of;
-use super::rows::corrupt;
+use super::proof::{SEGMENT_TILES, root_of};
+use super::rows::reach;
 use super::runs::Run;
-use super::segments::{SEGMENT_TILES, TILE_LEAVES, count};
+use super::segments::{TILE_LEAVES, count};
+use super::{Machine, StateMachine, corrupt};
 use crate::limits::ARCHIVE_TILES_AT_ONCE;
-use conclave_core::audit::{
-    Archived, Hash, Reach, SEGMENT_LEVEL, Subtree, TILE_LEVEL, leaf_hash, root_over,
-};
+use conclave_core::audit::{Hash, Reach, SEGMENT_LEVEL, Subtree, TILE_LEVEL, leaf_hash, root_over};
 use conclave_core::{AuditSequence, AuditTree, State, Table};
 use conclave_env::blocking::block_in_place;
 use conclave_env::{Archive, Batch, Rows, Store, StoreError};
-use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-
-/// What a majority has reported, according to the database or a checkpoint.
-pub(super) fn reach(rows: &dyn Rows) -> Result<Reach, StoreError> {
-    let row = Included(Archived::ROW);
-    let Some((_, value)) = rows.scan(Table::Meta.name(), row, row, 1)?.pop() else {
-        return Ok(Reach::default());
-    };
-    let archived = Archived::from_row(&value).map_err(|why| corrupt(&format!("archived: {why}")));
-    Ok(archived?.agreed())
-}
 
 fn changed(tile: u64) -> StoreError {
     let (first, segment) = (tile << TILE_LEVEL, tile / SEGMENT_TILES);

@@ -3,7 +3,7 @@
 //! The state is copied from memory in one step. The other tables only grow, so they can be read later, up to the size that the
 //! audit log had. No checkpoint is needed, and a slow reader delays no erasure.
 
-use super::apply::StateMachine;
+use super::StateMachine;
 use super::proof::root_of;
 use super::runs::Run;
 use crate::error::RaftError;

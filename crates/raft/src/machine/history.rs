@@ -1,6 +1,6 @@
 //! Reads from the disk which audit records belong to the history of a key.
 
-use super::apply::StateMachine;
+use super::StateMachine;
 use conclave_core::audit::history;
 use conclave_core::audit::history::Erasure;
 use conclave_core::{AuditSequence, KeyId, Table};

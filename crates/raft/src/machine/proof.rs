@@ -1,10 +1,10 @@
 //! Proofs that a record is in the audit log, from the rows of the Merkle tree.
 
-use super::apply::{Machine, StateMachine};
-use super::archive::reach;
-use super::rows::corrupt;
-use super::segments::SEGMENT_TILES;
-use conclave_core::audit::{Hash, Subtree, TILE_LEVEL, inclusion_path, leaf_hash, root_over};
+use super::rows::reach;
+use super::{Machine, StateMachine, corrupt};
+use conclave_core::audit::{
+    Hash, SEGMENT_LEVEL, Subtree, TILE_LEVEL, inclusion_path, leaf_hash, root_over,
+};
 use conclave_core::{AuditSequence, Table};
 use conclave_env::{Rows, StoreError};
 use std::ops::{Bound, Range};
@@ -73,3 +73,5 @@ fn kept_roots(rows: &dyn Rows, level: u32, range: Range<u64>) -> Result<Vec<Hash
         .map_while(|((key, root), at)| Hash::try_from(root).ok().filter(|_| key == row(at)));
     Ok(hashes.collect())
 }
+
+pub(super) const SEGMENT_TILES: u64 = 1 << (SEGMENT_LEVEL - TILE_LEVEL);

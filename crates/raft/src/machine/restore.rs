@@ -1,17 +1,16 @@
 //! Reads the data directory of a surviving node. Writes the data directory for the first node of a new incarnation.
 
-use super::apply::StateMachine;
 use super::export::{Export, pieces_of};
-use super::rows::{self, Position, STATE};
+use super::rows::{self, Position};
 use super::segments::{begin_at, move_tiles};
+use super::{STATE, StateMachine};
 use crate::codec;
 use crate::error::RaftError;
 use crate::fault::Fault;
 use crate::identity::{self, Identity};
 use crate::log::content::{LogContent, log_entry};
-use crate::log::notes;
 use crate::log::notes::SEATED;
-use crate::log::{COMMITTED_ROW, ENTRIES, LOG, META, PURGED_ROW, VOTE_ROW, read_meta};
+use crate::log::{COMMITTED_ROW, ENTRIES, LOG, META, PURGED_ROW, VOTE_ROW, notes, read_meta};
 use crate::slot::{JournalSlot, StoreSlot};
 use crate::types::{LogId, RaftMembership, StoredMembership, Vote};
 use conclave_core::audit::SEGMENT_LEVEL;

@@ -1,20 +1,17 @@
 //! Converts between the state and the rows of the database.
 
+use super::corrupt;
 use super::runs::Runs;
 use crate::codec;
 use crate::error::RaftError;
 use crate::level::TooOld;
 use crate::limits::SCAN_ROWS;
 use crate::types::{LogId, StoredMembership};
+use conclave_core::audit::{Archived, Reach};
 use conclave_core::{Later, Level, Revision, RowChange, State, Table};
-use conclave_env::{Batch, Database, Rows, StoreError};
+use conclave_env::{Batch, Rows, StoreError};
 use serde::{Deserialize, Serialize};
-use std::ops::Bound::{self, Excluded, Unbounded};
-
-pub(crate) const STATE: Database = Database {
-    name: "state",
-    tables: Table::NAMES,
-};
+use std::ops::Bound::{Excluded, Included, Unbounded};
 
 /// This crate's row in [`Table::Meta`]. The other rows belong to the state.
 const PLACE_ROW: &[u8] = b"raft";
@@ -52,7 +49,7 @@ pub(super) fn batch(
 }
 
 pub(super) fn load_place(rows: &dyn Rows) -> Result<Position, StoreError> {
-    let row = Bound::Included(PLACE_ROW);
+    let row = Included(PLACE_ROW);
     let found = rows.scan(Table::Meta.name(), row, row, 1)?;
     let place = found.first().map(|(_, bytes)| codec::decode(bytes));
     place
@@ -61,16 +58,9 @@ pub(super) fn load_place(rows: &dyn Rows) -> Result<Position, StoreError> {
         .map_err(|e| corrupt(&format!("place: {e}")))
 }
 
-pub(super) fn corrupt(detail: &impl ToString) -> StoreError {
-    StoreError::Corrupt {
-        path: STATE.name.to_owned(),
-        detail: detail.to_string(),
-    }
-}
-
 /// This comes first, because a version that is too old may not be able to read the other rows.
 pub(crate) fn check_level(rows: &dyn Rows, newest: Level) -> Result<(), RaftError> {
-    let row = Bound::Included(Level::ROW);
+    let row = Included(Level::ROW);
     let found = rows.scan(Table::Meta.name(), row, row, 1)?;
     let Some((_, value)) = found.first() else {
         return Ok(());
@@ -101,4 +91,14 @@ pub(super) fn load_state(from: &dyn Rows, newest: Level) -> Result<State, RaftEr
         }
     }
     Ok(State::load(rows)?)
+}
+
+/// What a majority has reported, according to the database or a checkpoint.
+pub(super) fn reach(rows: &dyn Rows) -> Result<Reach, StoreError> {
+    let row = Included(Archived::ROW);
+    let Some((_, value)) = rows.scan(Table::Meta.name(), row, row, 1)?.pop() else {
+        return Ok(Reach::default());
+    };
+    let archived = Archived::from_row(&value).map_err(|why| corrupt(&format!("archived: {why}")));
+    Ok(archived?.agreed())
 }

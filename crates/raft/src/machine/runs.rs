@@ -4,7 +4,7 @@
 //! A row is named after its last record. So a scan from any record begins with the row that has this record. Nodes may divide
 //! the same log into different runs.
 
-use super::rows::corrupt;
+use super::corrupt;
 use crate::limits::{RUN_BYTES, RUNS_AT_ONCE};
 use conclave_core::audit::forgotten_by;
 use conclave_core::{AuditSequence, Table};

@@ -3,14 +3,13 @@
 //! A segment is a row of tiles, and has the same bytes on all nodes. So writing a tile again does no harm. The database says
 //! where each tile ends, and has its root.
 
-use super::apply::{Machine, StateMachine};
-use super::archive::reach;
-use super::proof;
-use super::rows::corrupt;
+use super::proof::SEGMENT_TILES;
+use super::rows::reach;
 use super::runs::{self, Run, decode_run, encode_run};
+use super::{Machine, StateMachine, corrupt, proof};
 use crate::limits::TILE_BYTES_MAX;
 use crate::slot::StoreSlot;
-use conclave_core::audit::{Hash, SEGMENT_LEVEL, Subtree, TILE_LEVEL, leaf_hash, root_over};
+use conclave_core::audit::{Hash, Subtree, TILE_LEVEL, leaf_hash, root_over};
 use conclave_core::{AuditSequence, Table};
 use conclave_env::blocking::block_in_place;
 use conclave_env::{Batch, Rows, StoreError};
@@ -19,7 +18,6 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 pub(super) const TILE_LEAVES: usize = 1 << TILE_LEVEL;
-pub(super) const SEGMENT_TILES: u64 = 1 << (SEGMENT_LEVEL - TILE_LEVEL);
 /// The row of [`Table::Tiles`] with the number of tiles. The other rows are named by tile.
 const COUNT_ROW: &[u8] = b"count";
 

@@ -6,8 +6,8 @@
 //! snapshot up if no follower receives any of it for a while, if the log grows too long, or if the snapshot contains
 //! material that must be erased. The follower then gets the newest snapshot, and keeps the files that both have.
 
-use super::apply::{Machine, StateMachine};
 use super::snapshot::Held;
+use super::{Machine, StateMachine};
 use crate::limits::SNAPSHOT_RESUMED_WITHIN;
 use crate::types::{LogId, SnapshotMeta};
 use conclave_core::{LogIndex, NodeId};

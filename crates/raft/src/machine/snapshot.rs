@@ -1,8 +1,8 @@
 //! Snapshots: checkpoints of the state's database at an exact place in the log.
 
-use super::apply::Machine;
 use super::proof::root_of;
-use super::rows::{self, Position, corrupt};
+use super::rows::{self, Position};
+use super::{Machine, corrupt};
 use crate::codec;
 use crate::error::RaftError;
 use crate::limits::{SNAPSHOT_CHUNK_BYTES, SNAPSHOTS_KEPT};
@@ -16,9 +16,8 @@ use conclave_env::{Rows, Store, StoreError};
 use openraft::storage::{RaftSnapshotBuilder, Snapshot};
 use openraft::type_config::alias::SnapshotOf;
 use std::collections::BTreeMap;
-use std::fmt;
-use std::io;
 use std::sync::Arc;
+use std::{fmt, io};
 
 /// Prefix of the names of received snapshots.
 const RECEIVED: &str = "r-";

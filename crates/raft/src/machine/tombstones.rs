@@ -1,6 +1,6 @@
 //! Reads from the disk the destroyed keys that have left the state (docs/adr/0078).
 
-use super::apply::StateMachine;
+use super::StateMachine;
 use conclave_core::keys::tombstones;
 use conclave_core::{Key, KeyId, KeyName};
 use conclave_env::StoreError;

@@ -4,7 +4,7 @@
 //! Without streams, each append would cost a call, and would wait until the follower's disk has finished the one before.
 
 use super::append_stream::AppendStream;
-use super::out::{Peer, Rpc, garbled, late, unreachable};
+use super::peer::{Peer, Rpc, garbled, late, unreachable};
 use super::wire::Appended;
 use crate::codec::{decode_payload, encode_payload};
 use crate::limits::{

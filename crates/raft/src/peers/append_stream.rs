@@ -1,6 +1,6 @@
 //! The gRPC stream of a leader's appends to one follower, and of their answers.
 
-use super::out::Destination;
+use super::peer::Destination;
 use crate::dialer::{Dialer, Line};
 use crate::limits::APPENDS_IN_FLIGHT_MAX;
 use conclave_core::NodeId;

@@ -3,6 +3,7 @@
 mod append;
 mod append_stream;
 mod out;
+mod peer;
 mod spares;
 pub(crate) mod stream;
 mod transfer;

@@ -1,8 +1,9 @@
 //! Sends openraft's messages to other nodes.
 
+use super::peer::{Destination, Peer, Rpc, garbled, late, unreachable};
 use super::wire::AskForVote;
-use super::{Spares, append, quote, transfer};
-use crate::codec::{DecodeError, FORMAT, decode_payload, encode_payload};
+use super::{Spares, append, transfer};
+use crate::codec::{decode_payload, encode_payload};
 use crate::dialer::Dialer;
 use crate::limits::BACKOFF;
 use crate::machine::{SnapshotData, StateMachine};
@@ -15,14 +16,14 @@ use conclave_proto::peer::v1::{Frame, Kind};
 use futures::future::{self, BoxFuture, Either, select};
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, Stream, StreamExt};
-use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::errors::{ReplicationClosed, StreamingError};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
     AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::SnapshotOf;
-use openraft::{AnyError, RaftNetworkFactory, RaftNetworkV2};
+use openraft::{RaftNetworkFactory, RaftNetworkV2};
 use serde::{Serialize, de::DeserializeOwned};
 use std::future::Future;
 use std::pin::pin;
@@ -30,8 +31,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 use tonic::{Request, Status};
-
-pub(super) type Rpc<T> = Result<T, RPCError<Types>>;
 
 pub(crate) struct Peers {
     pub(crate) roster: Arc<Roster>,
@@ -59,59 +58,6 @@ impl RaftNetworkFactory<Types> for Peers {
             },
         }
     }
-}
-
-#[derive(Clone)]
-pub(crate) struct Peer {
-    pub(super) dialer: Arc<Dialer>,
-    pub(super) machine: StateMachine,
-    pub(super) validator: Arc<Validator>,
-    pub(super) spares: Arc<Spares>,
-    pub(super) to: Destination,
-}
-
-#[derive(Clone)]
-pub(super) struct Destination {
-    pub(super) node: NodeId,
-    roster: Arc<Roster>,
-    /// The address in Raft's log, which may know a member that the state does not know yet.
-    logged: String,
-}
-
-impl Destination {
-    pub(super) fn address(&self) -> String {
-        let known = self.roster.address(self.node);
-        known.unwrap_or_else(|| self.logged.clone())
-    }
-
-    pub(super) fn frame(&self, dialer: &Dialer, kind: Kind, payload: Vec<u8>) -> Frame {
-        Frame {
-            format: u32::from(FORMAT),
-            cluster_id: dialer.cluster.as_bytes().to_vec().into(),
-            target: self.node.0,
-            source: dialer.local.0,
-            kind: kind.into(),
-            payload: payload.into(),
-        }
-    }
-}
-
-/// The node does not answer, or refuses us. openraft pauses before it tries again.
-pub(super) fn unreachable(status: &Status) -> Unreachable<Types> {
-    let error = AnyError::error(format!("{:?}: {}", status.code(), quote(status.message())));
-    Unreachable::new(&error)
-}
-
-/// The answer came too late. openraft tries again at once, because it has already waited.
-pub(super) fn late(within: Duration) -> NetworkError<Types> {
-    let error = AnyError::error(format!("no answer within {} ms", within.as_millis()));
-    NetworkError::new(&error)
-}
-
-pub(super) fn garbled(error: &DecodeError) -> Unreachable<Types> {
-    Unreachable::new(&AnyError::error(format!(
-        "an answer that cannot be read: {error}"
-    )))
 }
 
 impl Peer {

@@ -3,7 +3,7 @@
 //! The follower first says which parts of the files it has from an earlier attempt or snapshot, and gets the rest. A
 //! transfer has no time limit. It ends when the follower is silent.
 
-use super::out::{Destination, Rpc, garbled, late, unreachable};
+use super::peer::{Destination, Rpc, garbled, late, unreachable};
 use crate::codec::{decode_payload, encode_payload};
 use crate::dialer::Dialer;
 use crate::limits::SNAPSHOT_SILENCE_MAX;

@@ -1,6 +1,5 @@
 //! Who calls, for what request, and until when.
 
-use super::optimistic::Optimistic;
 use super::{Asker, Portion, TraceParent};
 use crate::error::ServiceError;
 use crate::limits::{DEADLINE_DEFAULT, DEADLINE_MAX, PLAINTEXT_BYTES_MAX};
@@ -9,6 +8,7 @@ use conclave_core::{
     Act, Actor, Authentication, Call, Change, CredentialId, Ended, Key, KeyName, Later,
     PrincipalName, RequestId, Standing, State, Target, Write,
 };
+use conclave_door_kit::optimistic::OptimisticRead;
 use conclave_env::{Clock, Entropy, Env};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -304,6 +304,20 @@ fn parse_timeout(text: &str) -> Option<Duration> {
         "n" => Duration::from_nanos(value),
         _ => return None,
     })
+}
+
+pub(crate) struct Optimistic {
+    pub(super) read: OptimisticRead,
+    pub(super) is_first_call: bool,
+}
+
+impl Optimistic {
+    pub(crate) fn enter(read: &OptimisticRead) -> Self {
+        Self {
+            is_first_call: read.enter(),
+            read: read.clone(),
+        }
+    }
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ mod traceparent;
 mod turns;
 
 pub use caller::Caller;
-pub(crate) use caller::{Party, Slot, Terms};
+pub(crate) use caller::{Optimistic, Party, Slot, Terms};
 pub(crate) use disk::{DiskShares, Tenant};
 pub(crate) use pool::{Pool, Portion};
 pub(crate) use rate::Rate;

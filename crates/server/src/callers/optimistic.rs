@@ -3,21 +3,7 @@
 use super::Caller;
 use crate::error::ServiceError;
 use conclave_core::{DataKeyId, DataKeyUse, Revision, UseRecord, UsedKey};
-use conclave_door_kit::optimistic::{OptimisticRead, Seen};
-
-pub(crate) struct Optimistic {
-    read: OptimisticRead,
-    is_first_call: bool,
-}
-
-impl Optimistic {
-    pub(crate) fn enter(read: &OptimisticRead) -> Self {
-        Self {
-            is_first_call: read.enter(),
-            read: read.clone(),
-        }
-    }
-}
+use conclave_door_kit::optimistic::Seen;
 
 /// A key, or one of its data keys.
 pub(crate) fn seen(key: &UsedKey, data_key: Option<(DataKeyId, Revision)>) -> Option<Seen> {

@@ -1,5 +1,6 @@
 //! The configuration file as it is written, and the rules for its values.
 
+use super::members::{FileMember, check_members};
 use super::{
     Archive, Console, Hsm, JoinFile, Keys, Kmip, Log, Pkcs11, Port, Raft, Tls, TlsKey, Traces, Web,
 };
@@ -9,7 +10,7 @@ use conclave_core::members::{Member, is_address};
 use conclave_core::{ClusterId, NodeId, PrincipalName};
 use conclave_input::locate;
 use conclave_tls::{Proxies, server_name};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
@@ -161,17 +162,6 @@ impl FileProxy {
     }
 }
 
-#[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct FileMember {
-    pub(super) id: u64,
-    pub(super) name: String,
-    pub(super) api: String,
-    pub(super) peer: String,
-    #[serde(default)]
-    pub(super) tiebreaker: bool,
-}
-
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct FileNode {
@@ -187,10 +177,6 @@ pub(super) struct FileNode {
 
 fn connections_max_default() -> usize {
     4_096
-}
-
-pub(super) fn parse_cluster_id(text: &str) -> Option<ClusterId> {
-    ClusterId::from_slice(&hex::decode(text).ok()?)
 }
 
 /// Finds out who this node is: from the configuration if it is one of the first members, otherwise from its join file. An error
@@ -276,42 +262,6 @@ fn check_first_members(listed: Vec<FileMember>) -> Result<BTreeMap<NodeId, Membe
         return Err("at least one member must not be a tiebreaker".to_owned());
     }
     check_members(listed)
-}
-
-pub(super) fn check_members(listed: Vec<FileMember>) -> Result<BTreeMap<NodeId, Member>, String> {
-    let count = listed.len();
-    if let Some(bad) = listed
-        .iter()
-        .flat_map(|m| [&m.api, &m.peer])
-        .find(|address| !is_address(address))
-    {
-        return Err(format!(
-            "write each address as host:port: {bad:?} does not have this form"
-        ));
-    }
-    if let Some(bad) = listed.iter().find(|it| it.name.contains(char::is_control)) {
-        return Err(format!(
-            "the name of member {} has a line feed or another control character: remove it",
-            bad.id
-        ));
-    }
-    let named = |m: FileMember| {
-        (
-            NodeId(m.id),
-            Member {
-                name: m.name,
-                api: m.api,
-                peer: m.peer,
-                is_tiebreaker: m.tiebreaker,
-                ..Member::default()
-            },
-        )
-    };
-    let members: BTreeMap<_, _> = listed.into_iter().map(named).collect();
-    if members.len() != count || members.contains_key(&NodeId(0)) {
-        return Err("each member needs its own id, from 1 up".to_owned());
-    }
-    Ok(members)
 }
 
 fn check_raft(raft: &Raft) -> Result<(), String> {

@@ -2,7 +2,7 @@
 //! data directory.
 
 use super::ConfigError;
-use super::file::{FileMember, check_members, parse_cluster_id};
+use super::members::{FileMember, check_members, parse_cluster_id};
 use conclave_core::members::Member;
 use conclave_core::{ClusterId, NodeId};
 use conclave_input::{Input, Kind, toml_error};

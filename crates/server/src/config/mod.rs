@@ -3,6 +3,7 @@
 mod file;
 mod join_file;
 mod managed;
+mod members;
 mod portable;
 #[cfg(test)]
 mod tests;
@@ -366,7 +367,7 @@ impl Config {
         let text = read(path)?;
         let id = toml::from_str(&text)
             .ok()
-            .and_then(|it: File| file::parse_cluster_id(&it.cluster.id));
+            .and_then(|it: File| members::parse_cluster_id(&it.cluster.id));
         let (cluster, node) = (id.unwrap_or_default(), NodeId(1));
         Self::parse_with(
             &text,
@@ -402,7 +403,7 @@ impl Config {
             rule,
         };
         file.check().map_err(|(field, rule)| wrong(field, rule))?;
-        let id = file::parse_cluster_id(&file.cluster.id)
+        let id = members::parse_cluster_id(&file.cluster.id)
             .ok_or_else(|| wrong("cluster.id", "32 hexadecimal digits".to_owned()))?;
         let admins = file
             .cluster

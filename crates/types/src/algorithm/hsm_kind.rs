@@ -1,6 +1,6 @@
 //! The kinds of keys in an HSM.
 
-use super::{EcCurve, Hash, OaepHash, RsaSize};
+use super::{EcCurve, Hash, Mechanism, OaepHash, ReceivingKind, RsaSize, SigningKind};
 
 /// The one use of a key that a KEK wraps. All keys are sensitive, and not extractable once they are in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -19,6 +19,29 @@ pub enum HsmKeyKind {
     RsaDecrypt(RsaSize, OaepHash),
     /// Unwraps imported keys: RSA-OAEP gives an AES key, and the AES key unwraps the imported key.
     RsaUnwrap(RsaSize, OaepHash),
+}
+
+impl Mechanism {
+    pub(super) fn hsm_kind(self) -> Option<HsmKeyKind> {
+        match self {
+            // The HSM derives the keys of messages by HMAC (docs/adr/0003).
+            Self::Aes256Gcm => Some(HsmKeyKind::Mac),
+            Self::Mac(hash) => Some(HsmKeyKind::of_mac(hash)),
+            Self::Sign(SigningKind::Ed25519) => Some(HsmKeyKind::Ed25519),
+            Self::Sign(SigningKind::Rsa2048) => Some(HsmKeyKind::RsaSign(RsaSize::Bits2048)),
+            Self::Sign(SigningKind::Rsa3072) => Some(HsmKeyKind::RsaSign(RsaSize::Bits3072)),
+            Self::Sign(SigningKind::Rsa4096) => Some(HsmKeyKind::RsaSign(RsaSize::Bits4096)),
+            Self::Sign(kind) => kind.curve().map(HsmKeyKind::Ecdsa),
+            Self::Receive(ReceivingKind::Oaep(size, hash)) => {
+                Some(HsmKeyKind::RsaDecrypt(size, hash))
+            }
+            Self::Receive(kind) => kind.as_signing()?.curve().map(HsmKeyKind::Ecdh),
+            Self::ChaCha20Poly1305
+            | Self::Aes128Gcm
+            | Self::XChaCha20Poly1305
+            | Self::Aes256GcmSiv => None,
+        }
+    }
 }
 
 impl HsmKeyKind {

@@ -1,7 +1,7 @@
 //! What carries out an algorithm: the kinds of keys, with their sizes and hashes. The packages
 //! for cryptography and for HSMs use these kinds too.
 
-use super::{Algorithm, HsmKeyKind};
+use super::Algorithm;
 
 /// What carries out an algorithm in software.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,27 +27,6 @@ impl Mechanism {
     pub fn name(self) -> &'static str {
         let row = Algorithm::ALL.iter().find(|it| it.mechanism() == self);
         row.expect("each mechanism has its algorithm").as_str()
-    }
-
-    pub(super) fn hsm_kind(self) -> Option<HsmKeyKind> {
-        match self {
-            // The HSM derives the keys of messages by HMAC (docs/adr/0003).
-            Self::Aes256Gcm => Some(HsmKeyKind::Mac),
-            Self::Mac(hash) => Some(HsmKeyKind::of_mac(hash)),
-            Self::Sign(SigningKind::Ed25519) => Some(HsmKeyKind::Ed25519),
-            Self::Sign(SigningKind::Rsa2048) => Some(HsmKeyKind::RsaSign(RsaSize::Bits2048)),
-            Self::Sign(SigningKind::Rsa3072) => Some(HsmKeyKind::RsaSign(RsaSize::Bits3072)),
-            Self::Sign(SigningKind::Rsa4096) => Some(HsmKeyKind::RsaSign(RsaSize::Bits4096)),
-            Self::Sign(kind) => kind.curve().map(HsmKeyKind::Ecdsa),
-            Self::Receive(ReceivingKind::Oaep(size, hash)) => {
-                Some(HsmKeyKind::RsaDecrypt(size, hash))
-            }
-            Self::Receive(kind) => kind.as_signing()?.curve().map(HsmKeyKind::Ecdh),
-            Self::ChaCha20Poly1305
-            | Self::Aes128Gcm
-            | Self::XChaCha20Poly1305
-            | Self::Aes256GcmSiv => None,
-        }
     }
 }
 
@@ -321,6 +300,7 @@ impl AgreementKind {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::algorithm::HsmKeyKind;
 
     /// HSMs are probed, and keys are tested, along these lists.
     #[test]

@@ -1,6 +1,6 @@
 //! Proofs that a record is in the audit log, and that a log begins with an earlier one (RFC 6962 sections 2.1.1 and 2.1.2).
 
-use super::tree::{AuditTree, Hash, leaf_hash, node_hash};
+use super::hash::{Hash, leaf_hash, node_hash};
 use std::ops::Range;
 
 /// Only the roots of subtrees with 2^8 leaves, 2^16 leaves and so on are stored as rows. So a proof reads fewer than
@@ -76,28 +76,9 @@ pub fn inclusion_path<E>(
     Ok(path)
 }
 
-/// Rebuilds the earlier log that ended with `leaf`. `path` must be the leaf's valid path in a log of `size` leaves. So a path also
-/// proves that the longer log begins with the shorter one.
-pub fn log_up_to(leaf: &[u8], sequence: u64, size: u64, path: &[Hash]) -> AuditTree {
-    let (mut log, mut around) = (AuditTree::default(), 0..size);
-    for sibling in path.iter().rev() {
-        let Some(middle) = middle_of(&around) else {
-            break;
-        };
-        if sequence < middle {
-            around.end = middle;
-        } else {
-            log.append_subtree(middle.saturating_sub(around.start).ilog2(), *sibling);
-            around.start = middle;
-        }
-    }
-    log.append(leaf);
-    log
-}
-
 /// Where RFC 6962 splits a range: the left part has the largest power of two that leaves at least one leaf on the right. `None`
 /// for a single leaf.
-fn middle_of(range: &Range<u64>) -> Option<u64> {
+pub(super) fn middle_of(range: &Range<u64>) -> Option<u64> {
     let last = range.end.saturating_sub(range.start).saturating_sub(1);
     Some(range.start.saturating_add(1 << last.checked_ilog2()?))
 }
@@ -193,6 +174,7 @@ fn climb(start: Hash, mut node: u64, mut last: u64, path: &[Hash]) -> Option<(Ha
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::audit::{AuditTree, log_up_to};
     use proptest::prelude::*;
     use std::collections::BTreeMap;
     use std::convert::Infallible;

@@ -1,11 +1,9 @@
 //! The Merkle tree over the audit log: RFC 6962 section 2.1, SHA-256.
 
-use super::proof::{Subtree, inclusion_path};
+use super::hash::{Hash, leaf_hash, node_hash};
+use super::proof::{Subtree, inclusion_path, middle_of};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-
-/// The hash of a leaf or an inner node.
-pub type Hash = [u8; 32];
 
 /// The right edge of the tree. This is enough to append leaves and to compute the root, and needs only 40 hashes for a
 /// million million leaves.
@@ -14,25 +12,6 @@ pub struct AuditTree {
     size: u64,
     /// The roots of the complete subtrees that the leaves form, the largest first. There is one for each set bit of `size`.
     edge: Vec<Hash>,
-}
-
-/// RFC 6962 section 2.1: leaves are hashed with the prefix 0.
-pub fn leaf_hash(leaf: &[u8]) -> Hash {
-    Sha256::new()
-        .chain_update([0])
-        .chain_update(leaf)
-        .finalize()
-        .into()
-}
-
-/// RFC 6962 section 2.1: inner nodes are hashed with the prefix 1.
-pub(crate) fn node_hash(left: &Hash, right: &Hash) -> Hash {
-    Sha256::new()
-        .chain_update([1])
-        .chain_update(left)
-        .chain_update(right)
-        .finalize()
-        .into()
 }
 
 impl AuditTree {
@@ -118,6 +97,25 @@ impl AuditTree {
     pub fn is_sound(&self) -> bool {
         u32::try_from(self.edge.len()).is_ok_and(|len| len == self.size.count_ones())
     }
+}
+
+/// Rebuilds the earlier log that ended with `leaf`. `path` must be the leaf's valid path in a log of `size` leaves. So a path also
+/// proves that the longer log begins with the shorter one.
+pub fn log_up_to(leaf: &[u8], sequence: u64, size: u64, path: &[Hash]) -> AuditTree {
+    let (mut log, mut around) = (AuditTree::default(), 0..size);
+    for sibling in path.iter().rev() {
+        let Some(middle) = middle_of(&around) else {
+            break;
+        };
+        if sequence < middle {
+            around.end = middle;
+        } else {
+            log.append_subtree(middle.saturating_sub(around.start).ilog2(), *sibling);
+            around.start = middle;
+        }
+    }
+    log.append(leaf);
+    log
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! A client's logins over hours, with a paused clock.
 
-use crate::client::login::Proof;
+use crate::client::proof::Proof;
 use crate::client::renewal::*;
 use crate::v1::login_service_server::{LoginService, LoginServiceServer};
 use crate::v1::{LoginRequest, LoginResponse};

@@ -1,6 +1,6 @@
 //! Decides which nodes may call this node.
 
-use super::service::PeerApi;
+use super::PeerApi;
 
 use conclave_core::NodeId;
 use conclave_env::{Remote, RemoteIdentity};

@@ -6,4 +6,9 @@ mod snapshots;
 mod speaker;
 pub(crate) mod tiles;
 
-pub use service::PeerApi;
+use super::Core;
+use std::sync::Arc;
+
+/// The peer port's service. Made by [`Replica::peer_service`](crate::Replica::peer_service).
+#[derive(Clone)]
+pub struct PeerApi(Arc<Core>);

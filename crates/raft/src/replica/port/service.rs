@@ -4,6 +4,7 @@
 //! connection's certificate. A replica that has stopped must neither vote nor count for a quorum. So it answers every call with
 //! `UNAVAILABLE`, which nothing else here uses, and callers open a new connection.
 
+use super::PeerApi;
 use super::gate::certified;
 use super::speaker::Spoken;
 use crate::codec::{FORMAT, decode_payload, encode_payload};
@@ -25,9 +26,8 @@ use conclave_proto::peer::v1::{
     ProposeRequest, ReadIndexReply, ReadIndexRequest, SnapshotChunk, SnapshotReply, TilesReply,
     TilesRequest, read_index_reply,
 };
-use futures::future;
 use futures::stream::BoxStream;
-use futures::{Stream, StreamExt};
+use futures::{Stream, StreamExt, future};
 use openraft::raft::AppendEntriesRequest;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -35,10 +35,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
-
-/// The peer port's service. Made by [`Replica::peer_service`](crate::Replica::peer_service).
-#[derive(Clone)]
-pub struct PeerApi(pub(super) Arc<Core>);
 
 impl PeerApi {
     pub(crate) fn new(core: Arc<Core>) -> Self {

@@ -17,7 +17,8 @@
 //! A snapshot with another history than ours is refused. Its audit log must begin with all records of this node's audit log, and
 //! its members must be ours or later ones.
 
-use super::service::{PeerApi, parse};
+use super::PeerApi;
+use super::service::parse;
 use crate::codec::encode;
 use crate::limits::{SNAPSHOT_NEWS_EVERY, SNAPSHOT_QUIESCE_MAX, SNAPSHOT_SILENCE_MAX};
 use crate::machine::{Loaded, SnapshotData, Tile, received_name};

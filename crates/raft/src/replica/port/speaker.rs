@@ -1,7 +1,7 @@
 //! Checks the sender of messages between nodes. A peer's certificate proves which node it is. Messages in the name
 //! of another node are refused.
 
-use super::service::PeerApi;
+use super::PeerApi;
 use crate::peers::wire::AskForVote;
 use crate::types::{Types, Vote};
 use conclave_core::NodeId;

@@ -1,7 +1,7 @@
 //! Fetches the tiles of the audit log that this node lacks: before it installs a snapshot, and when a segment is damaged. Each
 //! tile is checked against its root, so any node can send it.
 
-use super::service::PeerApi;
+use super::PeerApi;
 use crate::limits::{SCRUB_EVERY, SCRUB_PAUSE, SNAPSHOT_SILENCE_MAX, TILE_PIECE_BYTES};
 use crate::machine::Tile;
 use crate::peers::quote;
