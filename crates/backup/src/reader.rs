@@ -15,7 +15,7 @@ pub struct ArchiveReader(Repository);
 impl ArchiveReader {
     /// Reads nothing yet, so a node starts while its archive is unreachable.
     pub fn open(place: &str) -> Result<Self, BackupError> {
-        Repository::open_hasty(place).map(Self)
+        Repository::open_interactive(place).map(Self)
     }
 
     fn read<T>(

@@ -50,8 +50,8 @@ impl Repository {
         Self::open_with(location, recipients, S3_PATIENT)
     }
 
-    /// For a reader whose callers wait.
-    pub(crate) fn open_hasty(location: &str) -> Result<Self, BackupError> {
+    /// Opens the repository with short timeouts, for interactive callers.
+    pub(crate) fn open_interactive(location: &str) -> Result<Self, BackupError> {
         Self::open_with(location, &[], S3_HASTY)
     }
 

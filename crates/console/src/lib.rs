@@ -10,6 +10,7 @@ mod limits;
 mod pages;
 mod reply;
 mod routes;
+mod rule_text;
 mod services;
 
 pub use door::Challenge;

@@ -127,7 +127,7 @@ impl Authority {
         Ok(authority)
     }
 
-    /// `secret` is asked for only if there is an authority. Waits while another process has the directory.
+    /// Opens the authority in `dir`, and waits while another process has it. Asks for `secret` only if there is an authority.
     pub async fn open<E: From<PkiError>>(
         dir: &Path,
         secret: impl AsyncFnOnce(&Ledger) -> Result<Zeroizing<String>, E>,

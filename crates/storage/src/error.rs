@@ -23,7 +23,7 @@ pub(crate) fn io_error(path: &Path, error: &io::Error) -> StoreError {
     }
 }
 
-/// RocksDB gives the operating system's error only as text.
+/// RocksDB gives the operating system's error only as text. No other file reads that text.
 pub(crate) fn rocks_error(path: &Path, error: rocksdb::Error) -> StoreError {
     let (path, kind, detail) = (
         path.display().to_string(),
@@ -49,6 +49,19 @@ pub(crate) fn corrupt(path: &Path, detail: impl Into<String>) -> StoreError {
         path: path.display().to_string(),
         detail: detail.into(),
     }
+}
+
+/// If a file that the database names is missing, the storage is damaged.
+pub(crate) fn what_is_gone(error: StoreError) -> StoreError {
+    if let StoreError::Io { path, detail } = &error
+        && detail.contains("No such file or directory")
+    {
+        return StoreError::Corrupt {
+            path: path.clone(),
+            detail: detail.clone(),
+        };
+    }
+    error
 }
 
 #[cfg(test)]

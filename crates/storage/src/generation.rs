@@ -1,19 +1,18 @@
 //! The directories `db-<n>`, called generations. Finds the live one, and replaces it by another.
 
-use super::Work;
 use super::checkpoints::Described;
 use super::error::{corrupt, io_error, rocks_error};
-use super::files;
 use super::logs::end_logs;
 use super::options::{database_options, table_options};
 use super::rows::ReadOnly;
+use super::{Work, files};
+use crate::error::what_is_gone;
 use conclave_env::store::{Database, StoreError};
 use rocksdb::{Cache, ColumnFamilyDescriptor, DB, DBRecoveryMode, LiveFile};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::{fs, io};
 
 /// Every RocksDB database has this table, even if nobody uses it.
 const DEFAULT_TABLE: &str = "default";
@@ -157,19 +156,6 @@ fn ranges_of_new(files: &[LiveFile], known: &Described) -> BTreeMap<String, Vec<
         *ranges = merged;
     }
     all
-}
-
-/// If a file that the database names is missing, the storage is damaged.
-fn what_is_gone(error: StoreError) -> StoreError {
-    if let StoreError::Io { path, detail } = &error
-        && detail.contains("No such file or directory")
-    {
-        return StoreError::Corrupt {
-            path: path.clone(),
-            detail: detail.clone(),
-        };
-    }
-    error
 }
 
 /// Builds a generation from a checkpoint's files, durably. Table files never change, so hard links share them. RocksDB goes on

@@ -128,9 +128,9 @@ impl Call<'_> {
         let may = verdicts.iter().filter(|(_, it)| it.allowed).count();
         let headline = html! {
             @match (principal, may) {
-                ("", _) => { "Who has the act " code { (act) } " on " (key) "? " em { "Allowed: " (may) ". Tested: " (verdicts.len()) "." } },
-                (_, 0) => { "No. " em { (principal) " lacks the act " code { (act) } " on " (key) "." } },
-                _ => { "Yes. " em { (principal) " has the act " code { (act) } " on " (key) "." } },
+                ("", _) => { "Who has the permission " code { (act) } " on " (key) "? " em { "Allowed: " (may) ". Tested: " (verdicts.len()) "." } },
+                (_, 0) => { "No. " em { (principal) " lacks the permission " code { (act) } " on " (key) "." } },
+                _ => { "Yes. " em { (principal) " has the permission " code { (act) } " on " (key) "." } },
             }
         };
         let table = html! {

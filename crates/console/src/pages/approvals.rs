@@ -4,7 +4,7 @@ use crate::call::{Call, ask};
 use crate::entrance::passkey_button;
 use crate::error::PageError;
 use crate::limits::{API_PAGE_MAX, ROWS_MAX};
-use crate::{frame, reply};
+use crate::{frame, reply, rule_text};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use conclave_door_kit::{Answer, has_reason};
@@ -122,7 +122,7 @@ impl Call<'_> {
 
     pub(crate) async fn proposal_page(&self, id: u64) -> Result<Answer, PageError> {
         let it = self.proposal(id).await?;
-        // Without the act `read`, an approver sees only the use of the key.
+        // Without the permission `read`, an approver sees only the use of the key.
         let key = if it.key.is_empty() {
             None
         } else {
@@ -212,7 +212,7 @@ impl Call<'_> {
         if it.requester == self.me {
             return Ok(html! {
                 @if it.waits_for.is_empty() { p { "It is approved. Repeat your command." } }
-                @if it.waits_for.iter().any(|it| it.starts_with("require touch ")) { p { "Touch your own key on the command line:" } (by_command) }
+                @if it.waits_for.iter().any(|rule| rule_text::requires_touch(rule)) { p { "Touch your own key on the command line:" } (by_command) }
                 form method="post" { (self.once()) button.danger name="act" value="withdraw" { "Withdraw the proposal" } }
             });
         }
@@ -248,7 +248,7 @@ impl Call<'_> {
         let keyrings: BTreeSet<_> = it
             .waits_for
             .iter()
-            .filter_map(|rule| rule.rsplit_once(" on ")?.1.split(['/', ' ']).next())
+            .filter_map(|rule| rule_text::keyring(rule))
             .collect();
         let mut enrolled = Vec::new();
         for keyring in keyrings {
@@ -262,11 +262,7 @@ impl Call<'_> {
                 .rules
                 .into_iter()
                 .map(|it| it.text);
-            enrolled.extend(
-                rules.filter(|it| {
-                    it.starts_with("enrol ") && it.ends_with(&format!(" on {keyring}"))
-                }),
-            );
+            enrolled.extend(rules.filter(|rule| rule_text::enrols_on(rule, keyring)));
         }
         let passkeys = self.passkeys().await?.into_iter();
         let counting =

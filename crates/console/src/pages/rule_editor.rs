@@ -90,7 +90,7 @@ impl Call<'_> {
         }
         if listed.revision == 0 {
             return Err(Status::permission_denied(
-                "you may not see all rules of this keyring: this needs the act `access` on it",
+                "you may not see all rules of this keyring: this needs the permission `access` on it",
             )
             .into());
         }

@@ -48,7 +48,7 @@ impl ReplicaSlot {
         }
     }
 
-    /// The replica even if it has a fault, for tests and the simulator; `None` while no replica runs.
+    /// Returns the replica even if its storage has a fault, for callers that only look at its state. `None` while no replica runs.
     pub fn any(&self) -> Option<Replica> {
         match &**self.current.load() {
             Slot::Running(replica) => Some(replica.clone()),

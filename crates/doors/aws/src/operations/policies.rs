@@ -72,12 +72,13 @@ impl Call<'_> {
     }
 
     fn is_default(&self, statement: &Json) -> bool {
-        let has_only = |it: &Json, known: &[&str]| matches!(it, Json::Object(members) if members.keys().all(|name| known.contains(&name.as_str())));
-        let are_all = |it, wanted: &[&str]| {
-            !each(it).is_empty()
-                && each(it)
+        let has_only = |json: &Json, known: &[&str]| matches!(json, Json::Object(members) if members.keys().all(|name| known.contains(&name.as_str())));
+        let are_all = |json, wanted: &[&str]| {
+            let is_wanted = |text: &str| wanted.contains(&text);
+            !each(json).is_empty()
+                && each(json)
                     .iter()
-                    .all(|it| it.as_text().is_some_and(|it| wanted.contains(&it)))
+                    .all(|value| value.as_text().is_some_and(is_wanted))
         };
         let principal = statement.member("Principal");
         has_only(
