@@ -1,4 +1,4 @@
-"""Tests that the build cache never changes a result, that steps report what they did not run, and that circles of imports are found."""
+"""Tests that the build cache never changes a result, that steps report what they did not run, and that the checks of layers work."""
 
 import os
 import shutil
@@ -160,3 +160,19 @@ class Circles(Case):
     def test_a_child_may_use_the_items_of_its_parent(self):
         files = {"low/mod.rs": "pub struct Low;\npub fn run() { part::run() }", "low/part.rs": "use super::Low;"}
         self.circles(files, status=0)
+
+
+class Levels(Case):
+    def test_only_tests_name_a_numbered_level(self):
+        for name, text, status in (
+            ("keys.rs", "fn f() { level >= Level::FOURTH }", 1),
+            ("keys.rs", "fn f() { Level::new(4) }", 1),
+            ("keys.rs", "fn f() { level.has(Feature::Tombstones) || Level::FIRST < Level::NEWEST }", 0),
+            ("keys.rs", "#[cfg(test)]\nmod tests {\n    const OLD: Level = Level::THIRD;\n}", 0),
+            ("tests.rs", "const OLD: Level = Level::THIRD;", 0),
+        ):
+            with self.subTest(name=name, text=text):
+                clone = Path(tempfile.mkdtemp(dir=self.folder))
+                (clone / "crates/toy/src").mkdir(parents=True)
+                (clone / "crates/toy/src" / name).write_text(text)
+                self.call("env", "--chdir", clone, HERE / "levels", status=status)
