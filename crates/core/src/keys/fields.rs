@@ -2,11 +2,10 @@
 //! package.
 
 use super::origin::{Loan, Origin};
-use super::properties::level_of_properties;
 use crate::codec::later_fields;
 use crate::context::Pairs;
 use crate::ids::{TimeMs, VersionNumber};
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use crate::lifecycle::KeyState;
 
 later_fields! {
@@ -84,5 +83,14 @@ impl SpecFields {
             properties,
             ..KeyFields::default()
         }
+    }
+}
+
+/// The level that the cluster must have for these properties.
+pub(crate) fn level_of_properties(properties: &Pairs) -> Level {
+    if properties.is_empty() {
+        Level::FIRST
+    } else {
+        Feature::KeyProperties.level()
     }
 }

@@ -50,6 +50,7 @@ pub use data_key_life::{DataKeyChange, DataKeyFields, DataKeyLife, LifeStep, UNI
 pub(crate) use data_keys::DataKeys;
 pub use destroyed::{Destroyed, Destruction};
 pub use erased_backups::{ErasedRows, without_material};
+pub(crate) use fields::level_of_properties;
 pub use fields::{KeyFields, SpecFields, UpdateFields};
 pub use hand_back::Holding;
 pub use import_job::{ImportJob, ImportMethod, ImportTarget, JobFields, NewImportJob};
@@ -59,7 +60,6 @@ pub use list::{AliasPage, KeyFilter, KeyListing, KeyPage, LabelFilter};
 #[cfg(feature = "next-level")]
 pub use next_level::SetNote;
 pub use origin::{Loan, Origin, ViewFields};
-pub(crate) use properties::level_of_properties;
 pub use release::ResolvedIds;
 pub use restore::Restoration;
 pub use rewrap::DueRewrap;

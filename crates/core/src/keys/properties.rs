@@ -6,19 +6,9 @@ use super::key::KeyView;
 use super::labels::changed_labels;
 use crate::context::Pairs;
 use crate::entry::Entry;
-use crate::level::{Feature, Level};
 use crate::names::KeyName;
 use crate::refusal::Refusal;
 use crate::shared::Shared;
-
-/// The level that the cluster must have for these properties.
-pub(crate) fn level_of_properties(properties: &Pairs) -> Level {
-    if properties.is_empty() {
-        Level::FIRST
-    } else {
-        Feature::KeyProperties.level()
-    }
-}
 
 impl Keys {
     /// Sets some properties of a key. This is a part of an update, which has checked that the keyring has room.
