@@ -137,6 +137,18 @@ class Interruptions(Case):
         self.assertFalse((other.home / "share.age").exists())
 
 
+class Advice(Case):
+    def test_before_the_ceremony_each_refusal_leads_to_the_ceremony_that_requires_signatures(self):
+        ops = self.world(1).plan().start().ops
+        ops.status_says("hold the ceremony with `conclave custody ceremony`")
+        self.assertNotIn("custody init", ops.status())
+        ops("access add 'allow ops user on demo'")
+        for line in "backup take --out first.backup", "key create demo/first", "custody rotate-kek":
+            advice = ops.refused(f"conclave {line}").partition("what to do:")[2]
+            self.assertIn("`conclave custody ceremony`", advice, line)
+            self.assertNotRegex(advice, "custody (init|unseal)", line)
+
+
 class Terminal(Case):
     def test_the_plan_asks_its_questions_and_hides_the_passphrase(self):
         world = self.world(1)

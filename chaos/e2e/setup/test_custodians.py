@@ -127,6 +127,44 @@ class Ceremony(Case):
         self.assertEqual(states, [("unsealed", False), ("sealed", False)])
 
 
+class Steps(Case):
+    """The single steps have the checks of `attend`."""
+
+    def test_an_unseal_that_waits_does_not_undo_a_seal_that_comes_meanwhile(self):
+        world = self.world().plan().start().hold_ceremony()
+        world.ops("custody seal --node 3")
+        waiting = world.alice.spawn(f"{UNSEAL} --wait 5m").says("waiting for kms3 to be unsealed")
+        world.ops("custody seal --node 2 --reason intrusion")
+        waiting.says("kms2 to be unsealed: it was sealed while this command ran")
+        self.assertEqual([it["submitted_by"] for it in world.ops("custody status")["nodes"]], [[], [], ["alice"]])
+
+    def test_a_profile_knows_the_recipient_with_which_it_has_joined(self):
+        world = self.world(1).plan().start()
+        ops, alice, bob = world.ops, world.alice, world.bob
+        asking = [world.ask(who, world.invitation(who.name)) for who in world.custodians]
+        ops("authority admit")
+        for it in asking:
+            it.ends()
+        ops("custody init --custodian alice,bob --threshold 2 --out shares")
+        for who in world.custodians:
+            shutil.copy(ops.home / f"shares/{who.name}/share.age", who.profile)
+            who("custody confirm")
+        ops("custody reshare")
+        for who in world.custodians:
+            who("custody keygen --out new.txt")
+            who("custody join --identity new.txt")
+        digest = ops("custody status")["nodes"][0]["handover"]["digest"]
+
+        # A join that is refused changes nothing.
+        alice.refused("conclave custody join --recipient age1nonsense")
+        self.assertNotIn("has not joined", alice.attempt(f"conclave custody approve {digest}").stderr.decode())
+        # Without signatures and pins, a script that has joined on another machine is warned.
+        (bob.profile / "joined-with.txt").unlink()
+        approved = bob.attempt(f"conclave custody approve {digest}")
+        self.assertRegex(approved.stderr.decode(), "warning: the new share of bob would go to .* has not joined")
+        self.assertEqual((approved.returncode, ops("custody status")["nodes"][0]["handover"]["drawn"]), (0, True))
+
+
 class Identities(Case):
     @classmethod
     def setUpClass(cls):
