@@ -3,9 +3,6 @@
 pub(crate) use conclave_admin::limits::*;
 use std::time::Duration;
 
-/// If the endpoints name different members, they are asked once more after this time.
-pub(crate) const AGREEMENT_PAUSE: Duration = Duration::from_secs(1);
-
 pub(crate) const READ_BYTES: usize = 1024 * 1024;
 /// Smaller input is finished before anybody could read a progress bar.
 pub(crate) const WORTH_A_BAR_BYTES: u64 = 16 * 1024 * 1024;
@@ -41,10 +38,4 @@ pub(crate) const SWITCHOVER_DEADLINE: Duration = Duration::from_secs(30);
 /// After a signal, a command has this long to remove its temporary files.
 pub(crate) const SIGNAL_GRACE: Duration = Duration::from_secs(3);
 
-/// For the passphrase of a custodian's identity: scrypt with 256 MiB, as age itself uses.
-pub(crate) const SCRYPT_WORK_FACTOR: u8 = 18;
-/// 4 GiB.
-pub(crate) const SCRYPT_WORK_FACTOR_MAX: u8 = 22;
-/// `custody attend` proves a share again if its last proof is older.
-pub(crate) const PROOF_AGE_MAX_MS: u64 = 30 * 86_400_000;
 pub(crate) const HELP_WIDTH: usize = 100;

@@ -87,11 +87,6 @@ pub(crate) async fn confirm(question: &str, has_agreed: bool) -> Result<(), CliE
     dialog.confirm(Topic::Proceed, question, has_agreed).await
 }
 
-pub(crate) async fn choose_secret(question: &str) -> Result<Zeroizing<String>, CliError> {
-    let dialog: &dyn Dialog = &Output::default();
-    dialog.choose_secret(question).await
-}
-
 pub(crate) fn is_yes(answer: &str) -> bool {
     ["y", "yes"].contains(&answer.to_lowercase().as_str())
 }

@@ -6,7 +6,9 @@
 //!
 //! A share leaves the machine only through [`sender::Sender`].
 
+pub mod attend;
 mod census;
+pub mod ceremony;
 pub mod confirm;
 mod consent;
 mod custodian;
@@ -19,6 +21,7 @@ pub mod nodes;
 pub mod progress;
 pub mod recipients;
 pub mod record;
+pub mod rekey;
 pub mod sender;
 pub mod share;
 pub mod signatures;

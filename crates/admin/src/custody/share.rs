@@ -74,7 +74,7 @@ fn or_of_profile(
 
 impl SharePaths {
     /// Returns the files of the profile, if `conclave enrol` has made it. The files need not exist.
-    pub(super) fn of_profile(context: Context<'_>) -> Option<Self> {
+    pub fn of_profile(context: Context<'_>) -> Option<Self> {
         context.profile.enrolled().map(|profile| Self {
             share: profile.share(),
             identity: profile.identity(),

@@ -1,13 +1,14 @@
 //! `conclave enrol`.
 
 use super::authority::AuthorityArgs;
-use super::custody::{LockArgs, own_identity};
+use super::custody::LockArgs;
 use crate::connection;
 use crate::error::CliError;
 use crate::session::Session;
 use crate::waiting::WaitArgs;
 use clap::Args;
 use conclave_admin::Profile as _;
+use conclave_admin::custody::identity::{Lock, own_identity};
 use conclave_admin::enrol::{Enrolment, join};
 use conclave_pki::{Invitation, fingerprint};
 use serde_json::json;
@@ -50,7 +51,7 @@ pub(crate) async fn run(args: EnrolArgs, session: &Session) -> Result<(), CliErr
         is_label_in_file: connection::is_in_file(label)?,
         default: connection::default_name()?,
         post_quantum: args.post_quantum,
-        is_locked: args.lock.is_given(),
+        is_locked: args.lock.lock() != Lock::None,
         authority: args.authority.directory(),
         wait: args.wait.wait,
     };
@@ -58,7 +59,13 @@ pub(crate) async fn run(args: EnrolArgs, session: &Session) -> Result<(), CliErr
     let (profile, is_custodian) = enrolment.run(new.context()).await?;
     let (mut recipient, mut is_late) = (None, false);
     if is_custodian {
-        let own = own_identity(&profile.identity(), args.post_quantum, &args.lock).await?;
+        let own = own_identity(
+            &session.output,
+            &profile.identity(),
+            args.post_quantum,
+            &args.lock.lock(),
+        )
+        .await?;
         is_late = !join(&own, &mut args.wait.begin(session), new.context()).await?;
         recipient = Some(own);
     }

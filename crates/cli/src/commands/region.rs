@@ -182,7 +182,7 @@ async fn approve(
     fingerprint: String,
     share: &SendArgs,
 ) -> Result<(), CliError> {
-    let share = share.open(session).await?;
+    let share = share.options().open(session.context()).await?;
     let regions = session
         .client()?
         .get_regions(v1::GetRegionsRequest {})

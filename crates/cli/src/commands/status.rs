@@ -7,6 +7,7 @@ use crate::limits::CATCHING_UP_PAUSE;
 use crate::session::Session;
 use crate::show::{Json as _, json_of};
 use crate::{show, table};
+use conclave_admin::custody::signatures::NOT_REQUIRED;
 use conclave_admin::status::{self, ask, ask_all, committed, ended_certificates};
 use conclave_admin::verdict::{self, Verdict};
 use conclave_client::{Client, v1};
@@ -55,7 +56,7 @@ pub(crate) async fn run(must_be_right: bool, session: &Session) -> Result<(), Cl
         .iter()
         .any(|(_, it)| it.as_ref().is_ok_and(|it| it.lacks_signatures))
     {
-        session.output.note(super::custody::NOT_REQUIRED);
+        session.output.note(NOT_REQUIRED);
     }
     note_progress(session, &quick, &answers).await;
     verdict::check(&answers)?;

@@ -1,22 +1,19 @@
 //! The commands of `conclave custody` that replace custodians, the root key or the KEK.
 
-use super::identity::read_identity;
-use super::nodes::{self, NOTHING_SAID, status_json};
-use super::progress;
-use super::rekey::{self, CustodiansArgs};
-use super::sender::{SendArgs, Sender, TrustArgs};
-use super::share::{Mismatch, SharePaths, confirmation, wrong};
+use super::sender::{SendArgs, TrustArgs};
+use super::status::{custody_text, status_json};
+use crate::commands::authority::AuthorityArgs;
 use crate::error::CliError;
-use crate::parse::{Identifier, identifier, principal};
+use crate::parse::{Identifier, identifier, interval, principal};
 use crate::parse_bytes::{Bytes, digest};
 use crate::session::Session;
-use crate::{files, fleet};
-use clap::Subcommand;
+use clap::{Args, Subcommand};
+use conclave_admin::custody::share::SharePaths;
+use conclave_admin::custody::{handover, rekey};
 use conclave_client::v1::HandoverKind::{Reshare, RotateKek, RotateRoot};
-use conclave_client::{Client, v1};
-use conclave_crypto::{ShareFile, decrypt_with};
-
+use conclave_client::v1::{self, ProposeHandoverRequest};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum HandoverCommand {
@@ -83,6 +80,21 @@ pub(crate) enum HandoverCommand {
     },
 }
 
+#[derive(Debug, Args)]
+pub(crate) struct CustodiansArgs {
+    /// A custodian after the handover; repeat it, or put commas between the names [default: the present custodians]
+    #[arg(long = "custodian", value_name = "NAME", value_delimiter = ',', value_parser = principal)]
+    custodians: Vec<String>,
+    /// How many of them are needed to unseal a node [default: as many as now]
+    #[arg(long, value_name = "K", value_parser = clap::value_parser!(u32).range(2..=255))]
+    threshold: Option<u32>,
+    /// Lead the rekey, for 8h or this time: invite and admit new custodians, say who is missing, and end with a new backup
+    #[arg(long, value_name = "TIME", value_parser = interval, num_args = 0..=1, default_missing_value = "8h")]
+    wait: Option<Duration>,
+    #[command(flatten)]
+    authority: AuthorityArgs,
+}
+
 const RESHARE_HELP: &str = "\
 Example:
   conclave custody reshare --custodian alice,bob,dave --wait
@@ -118,73 +130,80 @@ The warning about too few custodians no longer counts this custodian. The share 
 otherwise one administrator could lock everybody out. To replace the custodian, use reshare.";
 
 pub(super) async fn run(command: HandoverCommand, session: &Session) -> Result<(), CliError> {
-    let client = session.custody_client()?;
-    let request_id = Vec::new();
+    let context = session.context();
+    let of_kind = |kind: v1::HandoverKind| ProposeHandoverRequest {
+        kind: kind.into(),
+        ..Default::default()
+    };
     let after = match command {
-        HandoverCommand::Reshare(args) => {
-            rekey::begin(args.request(Reshare), &args, session).await?
-        }
+        HandoverCommand::Reshare(args) => propose(of_kind(Reshare), args, session).await?,
         HandoverCommand::RotateRoot {
             custodians,
             replace_secrets,
             overlap,
         } => {
-            let request = v1::ProposeHandoverRequest {
+            let request = ProposeHandoverRequest {
                 replace_secrets,
                 overlap,
-                ..custodians.request(RotateRoot)
+                ..of_kind(RotateRoot)
             };
-            rekey::begin(request, &custodians, session).await?
+            propose(request, custodians, session).await?
         }
-        HandoverCommand::RotateKek => client.propose_handover(new_kek()).await?,
+        HandoverCommand::RotateKek => {
+            context
+                .custody_client()?
+                .propose_handover(of_kind(RotateKek))
+                .await?
+        }
         HandoverCommand::Approve {
             digest,
             node,
             share,
-        } => {
-            let share = share.open(session).await?;
-            approve(session, &client, &digest.0, node, share).await?
-        }
+        } => handover::approve(context, &share.options(), &digest.0, node).await?,
         HandoverCommand::Accept {
             identity,
-            out,
+            out: share,
             trust,
         } => {
-            let after = accept(session, &client, (&identity, &out), &trust).await?;
-            say_where(session, &out);
+            let new = SharePaths { share, identity };
+            let after = handover::accept(context, &new, &trust.trusted).await?;
+            say_where(session, &new.share);
             after
         }
-        HandoverCommand::Abandon => {
-            let handover_id = under_way(&client).await?.remove(0).2.handover_id;
-            let request = v1::AbandonHandoverRequest {
-                request_id,
-                handover_id,
-            };
-            client.abandon_handover(request).await?
-        }
-        HandoverCommand::Discard { set } => {
-            check_destroyed(session, &set.0).await?;
-            let set_id = set.0;
-            let request = v1::DiscardShareRequest { request_id, set_id };
-            client.discard_share(request).await?
-        }
+        HandoverCommand::Abandon => handover::abandon(context).await?,
+        HandoverCommand::Discard { set } => handover::discard(context, set.0).await?,
         HandoverCommand::Lost { name } => {
             let request = v1::DeclareLostRequest {
-                request_id,
+                request_id: Vec::new(),
                 custodian: name,
             };
-            client.declare_lost(request).await?
+            context.custody_client()?.declare_lost(request).await?
         }
     };
     session
         .output
-        .print(|| nodes::custody_text(&after), || status_json(&after))
+        .print(|| custody_text(&after), || status_json(&after))
 }
 
-fn new_kek() -> v1::ProposeHandoverRequest {
-    v1::ProposeHandoverRequest {
-        kind: RotateKek.into(),
-        ..Default::default()
+/// Returns the status after the proposal, or with `--wait` at the end.
+async fn propose(
+    mut request: ProposeHandoverRequest,
+    args: CustodiansArgs,
+    session: &Session,
+) -> Result<v1::CustodyStatus, CliError> {
+    request.custodians = args.custodians;
+    request.threshold = args.threshold.unwrap_or(0);
+    match args.wait {
+        Some(time) => {
+            rekey::lead(
+                session.context(),
+                request,
+                time,
+                &args.authority.directory(),
+            )
+            .await
+        }
+        None => Ok(session.custody_client()?.propose_handover(request).await?),
     }
 }
 
@@ -193,7 +212,7 @@ fn say_where(session: &Session, out: &Path) {
         "your new share is in {}: keep a copy in another place",
         out.display()
     ));
-    if let Some(own) = SharePaths::of_profile(session).filter(|own| own.share != out) {
+    if let Some(own) = SharePaths::of_profile(session.context()).filter(|own| own.share != out) {
         session.output.note(&format!(
             "your profile is unchanged. When the old set is to be discarded, move the new files to {} and {}. Until then, \
              name them with --share and --identity",
@@ -201,112 +220,4 @@ fn say_where(session: &Session, out: &Path) {
             own.identity.display()
         ));
     }
-}
-
-/// The audit log must not say that a share is destroyed while it lies in the profile.
-pub(super) async fn check_destroyed(session: &Session, set: &[u8]) -> Result<(), CliError> {
-    let Some(own) = SharePaths::of_profile(session) else {
-        return Ok(());
-    };
-    match own.open().await {
-        Err(locked @ CliError::Locked { .. }) => Err(locked),
-        Ok(share) if share.set.set_id.as_bytes() == set => Err(CliError::NothingDone {
-            problem: format!(
-                "{} is still a share of this set, and {} opens it",
-                own.share.display(),
-                own.identity.display()
-            ),
-            remedy: "if `conclave custody status` says to destroy this set, replace both files with your new ones, or delete them if you \
-                     leave. Then repeat the command",
-        }),
-        Ok(_) | Err(_) => Ok(()),
-    }
-}
-
-/// The voters that know of a handover, the lowest id first. Never empty.
-async fn under_way(
-    client: &Client,
-) -> Result<Vec<(fleet::Node, v1::CustodyStatus, v1::Handover)>, CliError> {
-    let mut voters = super::census::key_holders(client, |node| node.votes).await?;
-    voters.sort_by_key(|node| node.id);
-    let answers = nodes::ask_all(client, voters).await;
-    fleet::someone_answered(&answers)?;
-    let known = answers.into_iter().filter_map(|(node, it)| {
-        let status = it.ok()?;
-        let handover = status.handover.clone()?;
-        Some((node, status, handover))
-    });
-    Some(known.collect::<Vec<_>>())
-        .filter(|it| !it.is_empty())
-        .ok_or_else(|| CliError::NothingDone {
-            problem: "no handover is under way".to_owned(),
-            remedy: "see `conclave custody status`: it may have taken effect, or was abandoned",
-        })
-}
-
-/// Chooses the node by its id, because its certificate proves the id, but not the name.
-async fn approve(
-    session: &Session,
-    client: &Client,
-    digest: &[u8],
-    chosen: Option<u64>,
-    mut sender: Sender<'_>,
-) -> Result<v1::CustodyStatus, CliError> {
-    let mut voters = under_way(client).await?.into_iter();
-    let found = voters.find(|(node, ..)| chosen.is_none_or(|id| id == node.id));
-    let (node, status, handover) = found.ok_or_else(|| CliError::NothingDone {
-        problem: "the node does not answer, is not a voter, or is a tiebreaker".to_owned(),
-        remedy: "agree with the other custodians on another --node",
-    })?;
-    Mismatch::check(&sender.share, &status)?;
-    if progress::digest(&handover) != digest {
-        return Err(CliError::NothingDone {
-            problem: "the handover under way has another digest".to_owned(),
-            remedy: "read in `conclave custody status` what is proposed now",
-        });
-    }
-    if handover.drawn {
-        return Ok(status);
-    }
-    // A hostile node could deny that the cluster requires signatures.
-    if status.requires_signatures || sender.known.pins.is_some() {
-        super::recipients::check(session, sender.share.custodian.as_str(), &handover).await?;
-    }
-    let recipient = sender.recipient(&node).await?;
-    let request = v1::SubmitShareRequest {
-        handover_digest: digest.to_vec(),
-        ..Default::default()
-    };
-    session.output.note(&format!(
-        "your share goes to node {}; all approvals must go to the same node",
-        node.id
-    ));
-    Ok(recipient.submit(request).await?)
-}
-
-async fn accept(
-    session: &Session,
-    client: &Client,
-    (identity, out): (&Path, &Path),
-    trust: &TrustArgs,
-) -> Result<v1::CustodyStatus, CliError> {
-    let known = under_way(client).await?;
-    let encrypted = progress::dealt_share(known.iter().map(|(.., it)| it))?;
-    let opened =
-        decrypt_with(&read_identity(identity).await?, &encrypted).map_err(wrong(identity))?;
-    let share = ShareFile::parse(opened.expose()).map_err(wrong(out))?;
-    // The share must be on the disk first: the cluster deletes its copy when the last custodian confirms.
-    if !std::fs::read(out).is_ok_and(|there| there == encrypted) {
-        files::write_new(out, &encrypted)?;
-    }
-    let mut sender = Sender::new(share, out, trust, session)?;
-    // A new custodian gets pins here. If the endpoints disagree, `unseal` asks later.
-    if let Ok(members) = sender.members().await {
-        sender.meet(members, |_| false).await?;
-    }
-    Ok(client
-        .custody_confirm(confirmation(&sender.share))
-        .await?
-        .status
-        .ok_or(NOTHING_SAID)?)
 }

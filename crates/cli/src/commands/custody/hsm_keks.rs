@@ -1,21 +1,15 @@
 //! `conclave region hsm`.
 
-use super::nodes::ask_all;
-use super::sender::{SendArgs, Sender};
-use super::share::Mismatch;
-use super::unseal::is_unsealed;
+use super::sender::SendArgs;
 use crate::error::CliError;
-use crate::fleet::{self, Answer, Node};
 use crate::parse::{self, Identifier};
 use crate::session::Session;
-use crate::waiting::Waiting;
 use clap::{Args, Subcommand};
+use conclave_admin::custody::hsm_keks::{self, Overview};
 use conclave_client::v1;
 use conclave_core::Fingerprint;
 use conclave_core::custody::HsmKekStep;
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
-use std::time::Duration;
 
 pub(crate) const HELP: &str = "\
 Examples:
@@ -24,9 +18,6 @@ Examples:
   custodians, in the region:  conclave region hsm take FINGERPRINT_OF_HOME
 
 Do this once for each region, before you share keys of protection HSM with it (manual: HSM keys in regions).";
-
-/// The sites exchange their cards every few seconds.
-const CARD_WAIT: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum HsmCommand {
@@ -57,18 +48,14 @@ pub(crate) struct SiteArgs {
 }
 
 pub(crate) async fn run(command: HsmCommand, session: &Session) -> Result<(), CliError> {
-    let named = |it: &SiteArgs| Fingerprint::from_slice(&it.fingerprint.0).unwrap_or_default();
+    let named = |args: &SiteArgs| Fingerprint::from_slice(&args.fingerprint.0).unwrap_or_default();
     let (step, share) = match command {
         HsmCommand::Status => return status(session).await,
         HsmCommand::Give(args) => (HsmKekStep::Give(named(&args)), args.share),
         HsmCommand::Take(args) => (HsmKekStep::Take(named(&args)), args.share),
         HsmCommand::Load { share } => (HsmKekStep::Load, share),
     };
-    let mut sender = share.open(session).await?;
-    let shares_missing = submit(session, &mut sender, step).await?;
-    if let (0, HsmKekStep::Take(giver)) = (shares_missing, step) {
-        wait_for_giver(session, giver).await?;
-    }
+    let shares_missing = hsm_keks::submit(session.context(), &share.options(), step).await?;
     let text = || {
         match (shares_missing, step) {
         (0, HsmKekStep::Give(_)) => "The KEKs are on their way. The other site's custodians now run `conclave region hsm take`, with the fingerprint that `conclave region hsm status` shows here.".to_owned(),
@@ -81,151 +68,18 @@ pub(crate) async fn run(command: HsmCommand, session: &Session) -> Result<(), Cl
     session.output.print(text, json)
 }
 
-/// Sends the share to each unsealed node that needs it. Returns how many shares some node still needs.
-async fn submit(
-    session: &Session,
-    sender: &mut Sender<'_>,
-    step: HsmKekStep,
-) -> Result<usize, CliError> {
-    let digest = step.digest((sender.share.cluster, sender.share.set.set_id));
-    let mut shares_missing = 0;
-    for node in nodes_in_need(session, sender, step).await? {
-        let request = v1::SubmitShareRequest {
-            handover_digest: digest.to_vec(),
-            ..Default::default()
-        };
-        let status = sender.to(&node)?.submit(request).await?;
-        if let Some(attempt) = status.hsm_keks.and_then(|it| it.attempt) {
-            let missing = (status.threshold as usize).saturating_sub(attempt.submitted_by.len());
-            shares_missing = shares_missing.max(missing);
-        }
-    }
-    Ok(shares_missing)
-}
-
-/// Waits until the nodes have the other site's card.
-async fn nodes_in_need(
-    session: &Session,
-    sender: &mut Sender<'_>,
-    step: HsmKekStep,
-) -> Result<Vec<Node>, CliError> {
-    let (mut waiting, members) = (
-        Waiting::new(session.deadline_or(CARD_WAIT), &session.output),
-        sender.members().await?,
-    );
-    let all = loop {
-        let answers = ask_all(&session.custody_client()?, members.clone()).await;
-        fleet::someone_answered(&answers)?;
-        for (_, status) in unsealed(&answers) {
-            Mismatch::check(&sender.share, status)?;
-        }
-        if unsealed(&answers).next().is_none() {
-            return Err(CliError::NothingDone {
-                problem: "no node is unsealed under the present root key".to_owned(),
-                remedy: "run `conclave custody unseal` first",
-            });
-        }
-        if unsealed(&answers).all(|(_, it)| needs_share(it, step).is_some()) {
-            break answers;
-        }
-        let links = session
-            .client()?
-            .get_regions(v1::GetRegionsRequest {})
-            .await;
-        if links.is_ok_and(|it| it.home.is_none() && it.regions.is_empty()) {
-            return Err(not_ready(step));
-        }
-        let paused = waiting.pause("the other site").await;
-        paused.map_err(|_| not_ready(step))?;
-    };
-    for (node, _) in all.iter().filter(|(_, it)| it.is_err()) {
-        session.output.warning(&format!(
-            "{} does not answer. When it is back, `conclave region hsm status` says if it lacks a KEK",
-            node.name
-        ));
-    }
-    let needs = |status: &v1::CustodyStatus| needs_share(status, step) == Some(true);
-    sender.meet(members, needs).await?;
-    let in_need = unsealed(&all).filter(|(_, it)| needs(it));
-    Ok(in_need.map(|(node, _)| node.clone()).collect())
-}
-
-/// `None` if the node lacks the card or the parcel of the other site.
-fn needs_share(status: &v1::CustodyStatus, step: HsmKekStep) -> Option<bool> {
-    let keks = status.hsm_keks.as_ref()?;
-    let lacks_some = !keks.missing.is_empty();
-    match step {
-        HsmKekStep::Give(it) => Some(!site(keks, it)?.is_given),
-        HsmKekStep::Take(it) => {
-            let site = site(keks, it).filter(|it| it.waits || it.is_taken)?;
-            Some(lacks_some || !site.is_taken)
-        }
-        HsmKekStep::Load => Some(lacks_some || keks.fingerprint.is_empty()),
-    }
-}
-
-fn not_ready(step: HsmKekStep) -> CliError {
-    let (problem, remedy) = match step {
-        HsmKekStep::Give(it) => (
-            format!("no linked site has the fingerprint {it}"),
-            "compare it with `conclave region hsm status` in that site. Both clusters need level 4, and a link that works",
-        ),
-        HsmKekStep::Take(it) => (
-            format!("no site with the fingerprint {it} has given its HSM KEK to this cluster"),
-            "compare it with `conclave region hsm status` in that site. Its custodians run `conclave region hsm give` first",
-        ),
-        HsmKekStep::Load => (
-            "this cluster cannot share keys of protection HSM yet".to_owned(),
-            "upgrade it, and raise it to level 4",
-        ),
-    };
-    CliError::NothingDone { problem, remedy }
-}
-
-/// The giver shares no key of protection HSM until it has heard of the step.
-async fn wait_for_giver(session: &Session, giver: Fingerprint) -> Result<(), CliError> {
-    let client = session.custody_client()?;
-    let mut waiting = Waiting::new(session.deadline_or(CARD_WAIT), &session.output);
-    loop {
-        let status = client.custody_status(v1::CustodyStatusRequest {}).await?;
-        let keks = status.hsm_keks.unwrap_or_default();
-        if site(&keks, giver).is_none_or(|it| !it.waits) {
-            return Ok(());
-        }
-        if waiting.pause("the other site to hear of it").await.is_err() {
-            let warning = "the other site has not heard of it yet: `conclave region status` says if the link works";
-            session.output.warning(warning);
-            return Ok(());
-        }
-    }
-}
-
 async fn status(session: &Session) -> Result<(), CliError> {
-    let client = session.client()?;
-    let answers = ask_all(&client, fleet::discover(&client).await).await;
-    fleet::someone_answered(&answers)?;
-    let nodes = answers
-        .iter()
-        .filter_map(|(node, it)| Some((node.name.as_str(), it.as_ref().ok()?.hsm_keks.as_ref()?)));
-    let nodes: Vec<_> = nodes.collect();
-    let (_, first) = nodes.first().ok_or_else(|| not_ready(HsmKekStep::Load))?;
-    let shown = nodes.iter().map(|(_, it)| it.fingerprint.as_str());
-    let mut shown: BTreeSet<_> = shown.filter(|it| !it.is_empty()).collect();
-    let fingerprint = shown.pop_first();
-    if !shown.is_empty() {
-        return Err(CliError::Nodes {
-            problem: "the nodes show different fingerprints of the HSM KEK".to_owned(),
-            remedy: "tell nobody a fingerprint, and call the security officer",
-        });
-    }
-    let lacking = nodes.iter().filter(|(_, it)| !it.missing.is_empty());
-    let lacking: Vec<_> = lacking.map(|(name, _)| *name).collect();
+    let Overview {
+        fingerprint,
+        sites,
+        lacking_nodes: lacking,
+    } = hsm_keks::overview(session.context()).await?;
     let text = || {
-        let mut lines = vec![fingerprint.map_or_else(
+        let mut lines = vec![fingerprint.as_ref().map_or_else(
             || "No node knows the fingerprint of this cluster's HSM KEK: custodians run `conclave region hsm load`.".to_owned(),
-            |it| format!("The fingerprint of this cluster's HSM KEK is {it}."),
+            |own| format!("The fingerprint of this cluster's HSM KEK is {own}."),
         )];
-        lines.extend(first.sites.iter().map(site_text));
+        lines.extend(sites.iter().map(site_text));
         if !lacking.is_empty() {
             let names = lacking.join(", ");
             lines.push(format!(
@@ -234,7 +88,7 @@ async fn status(session: &Session) -> Result<(), CliError> {
         }
         lines.join("\n")
     };
-    let sites = || first.sites.iter().map(site_json).collect::<Value>();
+    let sites = || sites.iter().map(site_json).collect::<Value>();
     let json = || json!({ "fingerprint": fingerprint, "sites": sites(), "lacking_nodes": lacking });
     session.output.print(text, json)
 }
@@ -272,18 +126,4 @@ fn site_json(site: &v1::HsmSite) -> Value {
         "is_taken": site.is_taken,
         "lacking_algorithms": site.lacking_algorithms,
     })
-}
-
-fn site(keks: &v1::HsmKeks, fingerprint: Fingerprint) -> Option<&v1::HsmSite> {
-    let fingerprint = fingerprint.to_string();
-    keks.sites.iter().find(|it| it.fingerprint == fingerprint)
-}
-
-fn unsealed(
-    answers: &[Answer<v1::CustodyStatus>],
-) -> impl Iterator<Item = (&Node, &v1::CustodyStatus)> {
-    let statuses = answers
-        .iter()
-        .filter_map(|(node, it)| Some((node, it.as_ref().ok()?)));
-    statuses.filter(|(_, it)| is_unsealed(it))
 }

@@ -1,31 +1,21 @@
 //! `conclave custody`.
 
 mod attend;
-mod census;
 mod ceremony;
-mod confirm;
 mod handover;
 pub(super) mod hsm_keks;
 mod identity;
 mod init;
-mod join;
-mod keygen;
-mod known_nodes;
 mod nodes;
-mod plugin;
 mod progress;
-mod recipients;
-mod record;
-mod rekey;
 pub(super) mod sender;
 pub(super) mod share;
 mod signatures;
+mod status;
 mod unseal;
-mod verifier_key;
 
-pub(super) use identity::{LockArgs, own_identity};
-pub(super) use nodes::status_json;
-pub(super) use signatures::NOT_REQUIRED;
+pub(super) use identity::LockArgs;
+pub(super) use status::status_json;
 
 use crate::error::CliError;
 use crate::session::Session;
@@ -38,13 +28,13 @@ pub(crate) enum CustodyCommand {
     /// As a custodian: see whatever waits for you, and do it
     Attend(attend::AttendArgs),
     /// Make an identity for a custodian
-    Keygen(keygen::KeygenArgs),
+    Keygen(identity::KeygenArgs),
     /// Before the ceremony, or for a handover: register as a custodian, with your identity
-    Join(join::JoinArgs),
-    /// Hold the ceremony: generate the root key and split it among custodians who have joined
+    Join(identity::JoinArgs),
+    /// One step of `ceremony`, by hand: generate the root key and split it among custodians who have joined
     Init(init::InitArgs),
     /// After the ceremony: prove that you can open your share
-    Confirm(confirm::ConfirmArgs),
+    Confirm(share::ConfirmArgs),
     /// Give your share to every sealed node that you know
     Unseal(unseal::UnsealArgs),
     /// Show which nodes are sealed, and who the custodians are
@@ -59,7 +49,7 @@ pub(crate) enum CustodyCommand {
     #[command(
         after_help = "Example:\n  conclave custody rehearse --share share.age --identity identity.txt"
     )]
-    Rehearse(confirm::ConfirmArgs),
+    Rehearse(share::ConfirmArgs),
     /// Once, for a cluster that does not yet: make regions and their trust depend on the custodians' signatures
     RequireSignatures(signatures::RequireArgs),
     #[command(flatten)]
@@ -76,11 +66,11 @@ pub(crate) async fn run(
         CustodyCommand::Ceremony(args) => ceremony::run(args, session).await,
         CustodyCommand::Attend(args) => attend::run(&args, session, regions).await,
         CustodyCommand::Init(args) => init::run(args, session).await,
-        CustodyCommand::Keygen(args) => keygen::run(&args, session).await,
-        CustodyCommand::Join(args) => join::run(args, session).await,
+        CustodyCommand::Keygen(args) => identity::keygen(&args, session).await,
+        CustodyCommand::Join(args) => identity::join(args, session).await,
         CustodyCommand::Handover(command) => handover::run(command, session).await,
         CustodyCommand::Confirm(args) | CustodyCommand::Rehearse(args) => {
-            confirm::run(&args, session).await
+            share::confirm(&args, session).await
         }
         CustodyCommand::Unseal(args) => unseal::run(&args, session).await,
         CustodyCommand::RequireSignatures(args) => signatures::run(&args, session).await,

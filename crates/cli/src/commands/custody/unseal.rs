@@ -1,19 +1,15 @@
 //! `conclave custody unseal`.
 
-use super::sender::{Seen, SendArgs, Sender};
-use super::share::Mismatch;
+use super::sender::SendArgs;
+use super::status::status_json;
 use crate::error::CliError;
-use crate::fleet::{Answer, Node};
-use crate::limits::DISCOVERY_MAX;
+use crate::fleet::Answer;
 use crate::parse::interval;
 use crate::session::Session;
-use crate::waiting::Waiting;
 use clap::Args;
-use conclave_client::{ClientError, v1};
-use futures::future::join_all;
+use conclave_admin::custody::unseal::{Progress, UnsealOptions, judge, unseal};
 use serde_json::{Value, json};
 use std::time::Duration;
-use tokio::sync::Mutex;
 
 const HELP: &str = "\
 Examples:
@@ -42,154 +38,23 @@ pub(crate) struct UnsealArgs {
     wait: Option<Duration>,
 }
 
-#[derive(Debug)]
-pub(super) enum Progress {
-    UnsealedAlready,
-    Keyless,
-    /// The share does not fit the node, and was not sent.
-    NotSent(Mismatch),
-    /// The custodian does not know the node, so the share was not sent.
-    Unknown(CliError),
-    /// The share counts.
-    Counted(Box<v1::CustodyStatus>),
-}
-
 pub(crate) async fn run(args: &UnsealArgs, session: &Session) -> Result<(), CliError> {
-    let mut sender = args.share.open(session).await?;
-    if let Some(time) = args.wait {
-        let mut waiting = Waiting::new(time, &session.output);
-        while let Some(missing) = round(&mut sender).await? {
-            waiting.pause(&missing).await?;
-        }
-    }
-    let mut nodes = sender.members().await?;
-    if let Some(id) = args
-        .node
-        .iter()
-        .find(|id| nodes.iter().all(|it| it.id != **id))
-    {
-        return Err(CliError::Usage {
-            problem: format!("there is no node {id} that takes shares"),
-            remedy: "take the id from the log of the restarted node",
-        });
-    }
-    nodes.retain(|it| args.node.is_empty() || args.node.contains(&it.id));
-    let seen = sender.meet(nodes, needs_share).await?;
-    let answers = give_all(&sender, seen).await;
+    let options = UnsealOptions {
+        send: args.share.options(),
+        nodes: args.node.clone(),
+        wait: args.wait,
+    };
+    let answers = unseal(session.context(), &options).await?;
     session.output.print(|| text(&answers), || json(&answers))?;
     judge(&answers)
 }
 
-/// Gives the share to each member that needs it now. Returns what is missing until all are unsealed.
-pub(crate) async fn round(sender: &mut Sender<'_>) -> Result<Option<String>, CliError> {
-    let (Ok(late), Ok(nodes)) = (sender.late_members().await, sender.members().await) else {
-        return Ok(Some(
-            "the nodes to run, and to agree on the members".to_owned(),
-        ));
-    };
-    let seen = sender.meet(nodes, needs_share).await?;
-    let mut missing: Vec<_> = late.iter().map(|it| format!("{it} to join")).collect();
-    for (node, answer) in give_all(sender, seen).await {
-        let why = match answer {
-            Ok(Progress::Unknown(why)) => return Err(why),
-            Ok(Progress::Keyless | Progress::UnsealedAlready) => continue,
-            Ok(Progress::Counted(status)) if is_unsealed(&status) => continue,
-            Ok(progress) => describe(&progress),
-            Err(error) => error.to_string(),
-        };
-        missing.push(format!("{} to be unsealed: {why}", node.name));
-    }
-    Ok((!missing.is_empty()).then(|| missing.join("; ")))
-}
-
-pub(super) async fn give_all(
-    sender: &Sender<'_>,
-    seen: Vec<Answer<Seen>>,
-) -> Vec<Answer<Progress>> {
-    let turn = Mutex::new(());
-    let each = async |(node, seen): Answer<Seen>| {
-        let progress = match seen {
-            Ok(seen) => give(sender, &node, &seen.status, &turn).await,
-            Err(error) => Err(error),
-        };
-        (node, progress)
-    };
-    join_all(seen.into_iter().map(each)).await
-}
-
-pub(super) fn needs_share(status: &v1::CustodyStatus) -> bool {
-    status.state() != v1::SealState::Keyless && !is_unsealed(status)
-}
-
-async fn give(
-    sender: &Sender<'_>,
-    node: &Node,
-    seen: &v1::CustodyStatus,
-    turn: &Mutex<()>,
-) -> Result<Progress, ClientError> {
-    if let Some(progress) = without_sending(sender, seen) {
-        return Ok(progress);
-    }
-    let recipient = match sender.to(node) {
-        Ok(recipient) => recipient,
-        Err(CliError::Client(error)) => return Err(error),
-        Err(unknown) => return Ok(Progress::Unknown(unknown)),
-    };
-    // A question may have taken minutes, so the command looks again.
-    let node = &recipient.client;
-    let quick = node.with_deadline(node.deadline().min(DISCOVERY_MAX));
-    let before = quick.custody_status(v1::CustodyStatusRequest {}).await?;
-    if let Some(progress) = without_sending(sender, &before) {
-        return Ok(progress);
-    }
-    let custodian = sender.share.custodian.to_string();
-    let given = before.attempt.as_ref().map(|it| &it.submitted_by);
-    if given.is_some_and(|names| names.contains(&custodian)) {
-        return Ok(Progress::Counted(Box::new(before)));
-    }
-    // A node is sealed for a moment when it moves to a new root key. So the nodes move one after the other.
-    let _turn = if before.needs_new_shares {
-        Some(turn.lock().await)
-    } else {
-        None
-    };
-    let after = recipient.submit(v1::SubmitShareRequest::default()).await?;
-    Ok(Progress::Counted(Box::new(after)))
-}
-
-/// `None` if the node needs this share.
-fn without_sending(sender: &Sender<'_>, status: &v1::CustodyStatus) -> Option<Progress> {
-    if status.state() == v1::SealState::Keyless {
-        return Some(Progress::Keyless);
-    }
-    // Also on an unsealed node. Otherwise a custodian would believe that a replaced share works.
-    let mismatch = Mismatch::between(&sender.share, status).map(Progress::NotSent);
-    mismatch.or_else(|| is_unsealed(status).then_some(Progress::UnsealedAlready))
-}
-
-pub(super) fn is_unsealed(status: &v1::CustodyStatus) -> bool {
-    status.state() == v1::SealState::Unsealed && !status.needs_new_shares
-}
-
 fn text(answers: &[Answer<Progress>]) -> String {
     let line = |(node, answer): &Answer<Progress>| match answer {
-        Ok(progress) => format!("{}: {}", node.name, describe(progress)),
+        Ok(progress) => format!("{}: {progress}", node.name),
         Err(error) => format!("{}: not done: {error}", node.name),
     };
     answers.iter().map(line).collect::<Vec<_>>().join("\n")
-}
-
-pub(super) fn describe(progress: &Progress) -> String {
-    match progress {
-        Progress::Keyless => "takes no shares".to_owned(),
-        Progress::UnsealedAlready => "unsealed already".to_owned(),
-        Progress::NotSent(mismatch) => {
-            format!("not sent: {}: {}", mismatch.problem(), mismatch.remedy())
-        }
-        Progress::Unknown(why) => format!("not sent: {why}"),
-        Progress::Counted(status) if is_unsealed(status) => "unsealed".to_owned(),
-        Progress::Counted(status) => super::nodes::attempt_text(status),
-    }
 }
 
 fn json(answers: &[Answer<Progress>]) -> Value {
@@ -204,7 +69,7 @@ fn json(answers: &[Answer<Progress>]) -> Value {
                 json!({ "error": why.to_string(), "reason": why.reason() })
             }
             Ok(Progress::Counted(status)) => {
-                let mut shown = super::nodes::status_json(status);
+                let mut shown = status_json(status);
                 shown["counted"] = json!(true);
                 shown
             }
@@ -216,34 +81,13 @@ fn json(answers: &[Answer<Progress>]) -> Value {
     json!({ "nodes": nodes.collect::<Vec<_>>() })
 }
 
-/// Succeeds if every node has the share, or is already unsealed.
-fn judge(answers: &[Answer<Progress>]) -> Result<(), CliError> {
-    let is_done =
-        |progress: &Progress| !matches!(progress, Progress::NotSent(_) | Progress::Unknown(_));
-    let lack = answers
-        .iter()
-        .filter(|(_, answer)| !answer.as_ref().is_ok_and(is_done));
-    let names: Vec<&str> = lack.map(|(node, _)| node.name.as_str()).collect();
-    if names.is_empty() {
-        return Ok(());
-    }
-    let problem = format!("the share does not count on {}", names.join(", "));
-    if answers
-        .iter()
-        .any(|(_, it)| matches!(it, Ok(Progress::Unknown(_))))
-    {
-        return Err(CliError::UnknownNode(problem));
-    }
-    Err(CliError::Nodes {
-        problem,
-        remedy: "fix the problems that these nodes report above, and run the command again",
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_client::v1::{SealState, UnsealAttempt};
+    use crate::fleet::Node;
+    use conclave_admin::custody::share::Mismatch;
+    use conclave_client::ClientError;
+    use conclave_client::v1::{self, SealState, UnsealAttempt};
 
     fn answers() -> Vec<Answer<Progress>> {
         let node = |id| Node {

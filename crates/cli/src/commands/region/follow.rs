@@ -51,7 +51,7 @@ pub(super) async fn run(session: &Session, args: &FollowArgs) -> Result<(), CliE
     let mut client = session.client()?;
     if args.approve {
         let (share, present) = (
-            args.share.open(session).await?,
+            args.share.options().open(session.context()).await?,
             client.get_regions(v1::GetRegionsRequest {}).await?.home,
         );
         let decision = Decision::Follow {

@@ -122,7 +122,10 @@ pub(super) async fn vote(
     share: &SendArgs,
     agree: impl AsyncFnOnce(&v1::Pair) -> Result<(), CliError>,
 ) -> Result<(), CliError> {
-    let (share, reader) = (share.open(session).await?, session.client()?);
+    let (share, reader) = (
+        share.options().open(session.context()).await?,
+        session.client()?,
+    );
     let pair = reader.get_regions(v1::GetRegionsRequest {}).await?.pair;
     let pair = pair.unwrap_or_default();
     if matches!(pair.state(), PairState::Paired | PairState::Switching) {

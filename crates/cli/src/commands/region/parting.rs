@@ -79,7 +79,7 @@ pub(super) async fn leave(session: &Session, args: &LeaveArgs) -> Result<(), Cli
     let client = session.client()?;
     let home = followed(&client, &args.home).await?;
     if args.erase && !home.as_ref().is_some_and(|it| it.taken_over) {
-        let share = args.share.open(session).await?;
+        let share = args.share.options().open(session.context()).await?;
         if let Some(home) = &home {
             let shown = format!(
                 "{}\n\nIf home lacks any of these versions, its data is lost for good.",
@@ -120,7 +120,10 @@ pub(super) async fn give_back(
     fingerprint: &Identifier,
     share: &SendArgs,
 ) -> Result<(), CliError> {
-    let (share, client) = (share.open(session).await?, session.client()?);
+    let (share, client) = (
+        share.options().open(session.context()).await?,
+        session.client()?,
+    );
     // A lease alone may be one of the lost home.
     let is_unsure = |it: &v1::SharedKeyring| {
         it.state() == v1::SharedKeyringState::Kept
@@ -166,7 +169,7 @@ pub(super) async fn give_back(
 }
 
 pub(super) async fn take_over(session: &Session, share: &SendArgs) -> Result<(), CliError> {
-    let share = share.open(session).await?;
+    let share = share.options().open(session.context()).await?;
     let all = session
         .client()?
         .get_regions(v1::GetRegionsRequest {})

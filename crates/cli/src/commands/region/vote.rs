@@ -1,8 +1,8 @@
 //! Makes a custodian's vote: a signature, or the share itself for a cluster that requires no signatures.
 
-use crate::commands::custody::sender::Sender;
 use crate::error::CliError;
 use crate::session::Session;
+use conclave_admin::custody::sender::Sender;
 use conclave_client::{Client, v1};
 use conclave_core::custody::custodian_statement;
 use conclave_core::regions::Decision;

@@ -1,8 +1,9 @@
 //! [`Shares`]: a custodian's files. The share that unseals now, and its identity, have the usual names. The files of any other set lie
 //! beside them, with the set's id at the end: `share.age.5f0c…`. No step overwrites the only copy of a file.
 
-use crate::commands::custody::share::SharePaths;
-use crate::error::CliError;
+use crate::custody::share::SharePaths;
+use crate::dialog::Dialog;
+use crate::error::Error;
 use crate::files;
 use conclave_core::{SetId, sha256};
 use conclave_crypto::ShareFile;
@@ -15,30 +16,29 @@ use zeroize::Zeroizing;
 pub(super) struct Shares(pub(super) SharePaths);
 
 impl Shares {
-    /// `None` if there is no share, or if [`Self::make_current`] was interrupted.
-    pub(super) async fn open(&self) -> Result<Option<ShareFile>, CliError> {
+    /// Opens the usual share. `None` if there is no share, or if [`Self::make_current`] was interrupted.
+    pub(super) async fn open(&self, dialog: &dyn Dialog) -> Result<Option<ShareFile>, Error> {
         if !self.0.share.exists() {
             return Ok(None);
         }
-        match self.0.open().await {
-            Err(CliError::Custody { .. })
-                if has_copy(&self.0.share) && has_copy(&self.0.identity) =>
-            {
+        match self.0.open(dialog).await {
+            Err(Error::Custody { .. }) if has_copy(&self.0.share) && has_copy(&self.0.identity) => {
                 Ok(None)
             }
             opened => opened.map(Some),
         }
     }
 
-    /// Whether we can keep the files in order. We could not delete what a link or a pipe stands for.
+    /// Returns whether we can keep the files in order. We could not delete what a link or a pipe stands for.
     pub(super) fn are_plain(&self) -> bool {
-        [&self.0.share, &self.0.identity]
-            .iter()
-            .all(|it| it.symlink_metadata().map_or(true, |it| it.is_file()))
+        [&self.0.share, &self.0.identity].iter().all(|path| {
+            path.symlink_metadata()
+                .map_or(true, |metadata| metadata.is_file())
+        })
     }
 
-    /// The files need not exist.
-    pub(super) fn place_of(&self, set: &[u8]) -> SharePaths {
+    /// Names the files of a set. They need not exist.
+    pub(super) fn paths_of(&self, set: &[u8]) -> SharePaths {
         let ending = format!(".{}", hex::encode(set));
         SharePaths {
             share: files::with_ending(&self.0.share, &ending),
@@ -46,9 +46,9 @@ impl Shares {
         }
     }
 
-    /// `None` unless both files lie beside the usual ones.
+    /// Returns the files of a set, if both lie beside the usual ones.
     pub(super) fn of_set(&self, set: &[u8]) -> Option<SharePaths> {
-        Some(self.place_of(set)).filter(|it| it.share.exists() && it.identity.exists())
+        Some(self.paths_of(set)).filter(|paths| paths.share.exists() && paths.identity.exists())
     }
 
     /// Gives these files the usual names. `before` is the set of the files that have these names now.
@@ -56,15 +56,18 @@ impl Shares {
         &self,
         new: &SharePaths,
         before: Option<SetId>,
-    ) -> Result<(), CliError> {
+    ) -> Result<(), Error> {
         let pairs = [
             (&self.0.share, &new.share),
             (&self.0.identity, &new.identity),
         ];
-        for (usual, _) in pairs.iter().filter(|(it, _)| it.exists() && !has_copy(it)) {
+        for (usual, _) in pairs
+            .iter()
+            .filter(|(usual, _)| usual.exists() && !has_copy(usual))
+        {
             let bytes = read(usual)?;
             let ending =
-                before.map_or_else(|| hex::encode(&sha256(&bytes)[..4]), |it| it.to_string());
+                before.map_or_else(|| hex::encode(&sha256(&bytes)[..4]), |set| set.to_string());
             files::replace(&files::with_ending(usual, &format!(".{ending}")), &bytes)?;
         }
         for (usual, new) in pairs {
@@ -74,39 +77,66 @@ impl Shares {
     }
 }
 
-pub(super) fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, CliError> {
+pub(super) fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, Error> {
     Ok(Zeroizing::new(
         Input::read(path, Kind::SHARE)?.raw().to_vec(),
     ))
 }
 
-pub(super) fn delete(files: &SharePaths) -> Result<(), CliError> {
+/// Gives a file another name if it does not have this content. After a restore, the same rekey can deal new shares a second time, but
+/// only the nodes say that the first ones are void.
+pub(super) fn set_aside_other(path: &Path, content: &[u8]) -> Result<(), Error> {
+    let Some(other) = fs::read(path).ok().filter(|other| other != content) else {
+        return Ok(());
+    };
+    let kept = files::with_ending(path, &format!(".{}", hex::encode(&sha256(&other)[..4])));
+    fs::rename(path, kept).map_err(Error::file("rename", path))
+}
+
+pub(super) fn delete(files: &SharePaths) -> Result<(), Error> {
     [&files.share, &files.identity]
         .into_iter()
         .try_for_each(|path| match fs::remove_file(path) {
             Err(error) if error.kind() != ErrorKind::NotFound => {
-                Err(CliError::file("delete", path)(error))
+                Err(Error::file("delete", path)(error))
             }
             Ok(()) | Err(_) => Ok(()),
         })
 }
 
-/// Whether a file beside this one has its name with a set's id, and the same content.
+/// Returns whether a file beside this one has its name with a set's id, and the same content.
 fn has_copy(path: &Path) -> bool {
     let (Ok(own), Ok(all)) = (read(path), fs::read_dir(path.with_file_name("."))) else {
         return false;
     };
-    all.flatten().map(|it| it.path()).any(|other| {
+    all.flatten().map(|entry| entry.path()).any(|other| {
         let is_of_set = other
             .extension()
-            .is_some_and(|it| it.len() == 2 * size_of::<SetId>());
-        is_of_set && other.file_stem() == path.file_name() && read(&other).is_ok_and(|it| it == own)
+            .is_some_and(|ending| ending.len() == 2 * size_of::<SetId>());
+        is_of_set
+            && other.file_stem() == path.file_name()
+            && read(&other).is_ok_and(|bytes| bytes == own)
     })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_second_share_of_one_rekey_does_not_cost_the_first() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("share.age.07");
+        fs::write(&path, "first").unwrap();
+        set_aside_other(&path, b"first").unwrap();
+        assert!(path.exists());
+        set_aside_other(&path, b"second").unwrap();
+        let kept = fs::read_dir(dir.path()).unwrap().next().unwrap().unwrap();
+        assert_eq!(
+            (path.exists(), fs::read(kept.path()).unwrap()),
+            (false, b"first".to_vec())
+        );
+    }
 
     #[test]
     fn a_switch_that_was_interrupted_at_any_point_loses_no_file() {
@@ -118,7 +148,7 @@ mod tests {
                 dir.path().join("identity.txt"),
             );
             let shares = Shares(SharePaths { share, identity });
-            let (usual, kept, next) = (&shares.0, shares.place_of(&old.0), shares.place_of(&new));
+            let (usual, kept, next) = (&shares.0, shares.paths_of(&old.0), shares.paths_of(&new));
             let start = [
                 (&usual.share, "s1"),
                 (&usual.identity, "i1"),
@@ -139,7 +169,7 @@ mod tests {
             shares.make_current(&next, before).unwrap();
             assert_eq!(
                 steps.map(|(path, _)| fs::read_to_string(path).unwrap()),
-                steps.map(|(_, it)| it)
+                steps.map(|(_, text)| text)
             );
             assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 4);
         }

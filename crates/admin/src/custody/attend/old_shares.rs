@@ -1,10 +1,12 @@
 //! Deletes a share that was replaced, and records this, when the newest backup no longer needs it.
 
 use super::{Attendee, View, shares};
-use crate::commands::custody::handover::check_destroyed;
-use crate::commands::custody::progress;
-use crate::commands::custody::share::SharePaths;
-use crate::error::CliError;
+use crate::custody::handover::check_destroyed;
+use crate::custody::progress;
+use crate::custody::share::SharePaths;
+use crate::custody::status::named;
+use crate::dialog::Topic;
+use crate::error::Error;
 use conclave_client::v1::{self, CustodyStatus, OldSet};
 
 const QUESTION: &str =
@@ -13,20 +15,20 @@ const QUESTION: &str =
 const DOUBTS: [&str; 2] = ["job_problem", "no_job"];
 
 impl Attendee<'_> {
-    /// Returns what is missing.
+    /// Discards each of the custodian's old shares that can go. Returns what is missing.
     pub(super) async fn discard_old_shares(
         &mut self,
         view: &View,
-    ) -> Result<Option<String>, CliError> {
+    ) -> Result<Option<String>, Error> {
         let status = &view.status;
-        let is_custodian = status.custodians.iter().any(|it| it.name == self.name);
+        let is_custodian = named(&status.custodians, &self.name).is_some();
         if is_custodian && !self.has_share_of(status) {
             return Ok(None);
         }
         let own: Vec<_> = status
             .old_sets
             .iter()
-            .filter(|it| it.kept_by.contains(&self.name))
+            .filter(|old| old.kept_by.contains(&self.name))
             .collect();
         for set in own {
             let (id, waits) = (hex::encode(&set.set_id), self.rekey.is_attended);
@@ -35,7 +37,7 @@ impl Attendee<'_> {
                 Some(missing) => _ = self.left.insert(format!("keep your old share of the set {id}, which waits for {missing}")),
                 None if self.questions.answer(&id).is_none() => {
                     // The question may take minutes, so the next look decides again.
-                    self.questions.ask(&id, &self.terms(set, status), QUESTION).await?;
+                    self.questions.ask(Topic::DeleteShare, &id, &self.terms(set, status), QUESTION).await?;
                     return Ok(Some("the cluster to answer".to_owned()));
                 }
                 None if self.questions.answer(&id) == Some(true) => self.discard(set).await?,
@@ -46,14 +48,14 @@ impl Attendee<'_> {
     }
 
     /// Completes "waiting for". `None` if the share can go.
-    async fn obstacle(&mut self, set: &OldSet, view: &View) -> Result<Option<String>, CliError> {
-        let is_free = |it: &CustodyStatus| {
-            let is_old = it.set_id == view.status.set_id
-                && it
+    async fn obstacle(&mut self, set: &OldSet, view: &View) -> Result<Option<String>, Error> {
+        let is_free = |status: &CustodyStatus| {
+            let is_old = status.set_id == view.status.set_id
+                && status
                     .old_sets
                     .iter()
-                    .any(|it| (&it.set_id, it.abandoned) == (&set.set_id, set.abandoned));
-            is_old && (set.abandoned || progress::missing(it).is_none())
+                    .any(|old| (&old.set_id, old.abandoned) == (&set.set_id, set.abandoned));
+            is_old && (set.abandoned || progress::missing(status).is_none())
         };
         if !is_free(&view.status) {
             return Ok(progress::missing(&view.status));
@@ -67,12 +69,12 @@ impl Attendee<'_> {
         if let Some(sender) = &mut self.sender {
             let seen = sender
                 .meet(
-                    view.answers.iter().map(|(it, _)| it.clone()).collect(),
+                    view.answers.iter().map(|(node, _)| node.clone()).collect(),
                     |_| false,
                 )
                 .await?;
-            let agreeing = seen.iter().filter(|(node, it)| {
-                it.as_ref().is_ok_and(|it| is_free(&it.status)) && sender.to(node).is_ok()
+            let agreeing = seen.iter().filter(|(node, seen)| {
+                seen.as_ref().is_ok_and(|seen| is_free(&seen.status)) && sender.to(node).is_ok()
             });
             if 2 * agreeing.count() <= seen.len() {
                 return Ok(Some(
@@ -85,16 +87,17 @@ impl Attendee<'_> {
             .cluster_status(v1::ClusterStatusRequest::default())
             .await?;
         let faults = status.recovery.unwrap_or_default().backup_faults;
-        let is_in_doubt = !set.abandoned && faults.iter().any(|it| DOUBTS.contains(&it.as_str()));
+        let is_in_doubt =
+            !set.abandoned && faults.iter().any(|fault| DOUBTS.contains(&fault.as_str()));
         Ok(is_in_doubt.then(|| "a backup job without a problem: see `conclave status`".to_owned()))
     }
 
     fn terms(&self, set: &OldSet, status: &CustodyStatus) -> String {
-        let place = self.shares.place_of(&set.set_id);
+        let kept = self.shares.paths_of(&set.set_id);
         let files = if self.is_usual(set) {
             &self.shares.0
         } else {
-            &place
+            &kept
         };
         let (id, share, identity) = (
             hex::encode(&set.set_id),
@@ -112,19 +115,20 @@ impl Attendee<'_> {
         format!("Your share of the set {id} {why}\n  {share}\n  {identity}")
     }
 
-    /// The files go first: the audit log must not say that a share is destroyed while it lies here.
-    async fn discard(&mut self, set: &OldSet) -> Result<(), CliError> {
+    /// Deletes the files, and records this. The files go first: the audit log must not say that a share is destroyed while it lies here.
+    async fn discard(&mut self, set: &OldSet) -> Result<(), Error> {
         // With --share, the old share may still be in the profile.
-        if SharePaths::of_profile(self.session).is_some_and(|it| it.share != self.shares.0.share) {
-            check_destroyed(self.session, &set.set_id).await?;
+        if SharePaths::of_profile(self.context).is_some_and(|own| own.share != self.shares.0.share)
+        {
+            check_destroyed(self.context, &set.set_id).await?;
         }
-        let place = self.shares.place_of(&set.set_id);
-        let is_here = self.is_usual(set) || place.share.exists();
+        let kept = self.shares.paths_of(&set.set_id);
+        let is_here = self.is_usual(set) || kept.share.exists();
         if self.is_usual(set) {
             shares::delete(&self.shares.0)?;
             self.sender = None;
         }
-        shares::delete(&place)?;
+        shares::delete(&kept)?;
         let request = v1::DiscardShareRequest {
             request_id: Vec::new(),
             set_id: set.set_id.clone(),
@@ -135,16 +139,16 @@ impl Attendee<'_> {
         } else {
             format!(
                 "there was no {}. The audit log has your word that your old share is destroyed",
-                place.share.display()
+                kept.share.display()
             )
         });
         Ok(())
     }
 
-    /// Whether the share of this set has the usual name, as with a custodian who leaves.
+    /// Returns whether the share of this set has the usual name, as with a custodian who leaves.
     fn is_usual(&self, set: &OldSet) -> bool {
         self.sender
             .as_ref()
-            .is_some_and(|it| it.share.set.set_id.as_bytes()[..] == set.set_id)
+            .is_some_and(|sender| sender.share.set.set_id.as_bytes()[..] == set.set_id)
     }
 }
