@@ -61,6 +61,8 @@ pub mod plan;
 
 pub mod profiles;
 
+pub mod regions;
+
 pub mod renew;
 
 pub mod status;

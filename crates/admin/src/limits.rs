@@ -50,6 +50,19 @@ pub(crate) const INVITATION_LIFE_DEFAULT: Duration = Duration::from_secs(3 * 86_
 
 // Regions.
 
+/// How long the last custodian of `region hand-back` waits for home, unless `--timeout` says otherwise.
+pub const HAND_BACK_WAIT: Duration = Duration::from_secs(60);
+/// How long `region pair` waits for the other site's answer, unless `--timeout` says otherwise.
+pub const PAIR_ANSWER_WAIT: Duration = Duration::from_secs(5);
+/// How long a site's last custodian waits for the pair, in case the other site has approved it already.
+pub const PAIR_FORM_WAIT: Duration = Duration::from_secs(3);
+pub const PAIR_LOOK_INTERVAL: Duration = Duration::from_millis(100);
+/// The default deadline of `region switch-over`.
+pub const SWITCHOVER_DEADLINE: Duration = Duration::from_secs(30);
+/// How often `region share` looks whether a region that was just linked has called, and the pause between two looks.
+pub const FIRST_REQUEST_LOOKS: usize = 20;
+pub const FIRST_REQUEST_PAUSE: Duration = Duration::from_millis(250);
+
 /// How long `status` waits for the certificate of a node that has not answered.
 pub const ENDED_LOOK_MAX: Duration = Duration::from_secs(1);
 pub const WRITE_BYTES: usize = 256 * 1024;

@@ -25,15 +25,6 @@ pub(crate) const CATCHING_UP_PAUSE: Duration = Duration::from_secs(1);
 pub(crate) const SCHEDULE_SECONDS_MAX: u64 = 366 * 86_400;
 pub(crate) const RULES_PER_PAGE: u32 = 1_000;
 
-/// How long the last custodian of `region hand-back` waits for home, unless `--timeout` says otherwise.
-pub(crate) const HAND_BACK_WAIT: Duration = Duration::from_secs(60);
-/// How long `region pair` waits for the other site's answer, unless `--timeout` says otherwise.
-pub(crate) const PAIR_ANSWER_WAIT: Duration = Duration::from_secs(5);
-/// How long a site's last custodian waits for the pair, in case the other site has approved it already.
-pub(crate) const PAIR_FORM_WAIT: Duration = Duration::from_secs(3);
-pub(crate) const PAIR_LOOK_INTERVAL: Duration = Duration::from_millis(100);
-/// The default deadline of `region switch-over`.
-pub(crate) const SWITCHOVER_DEADLINE: Duration = Duration::from_secs(30);
 
 /// After a signal, a command has this long to remove its temporary files.
 pub(crate) const SIGNAL_GRACE: Duration = Duration::from_secs(3);

@@ -154,13 +154,6 @@ pub(crate) fn identifier(text: &str) -> Result<Identifier, String> {
     id.map(Identifier).ok_or_else(|| rule.to_owned())
 }
 
-/// People write a fingerprint down in groups.
-pub(crate) fn fingerprint(text: &str) -> Result<Identifier, String> {
-    let rule =
-        "write 32 hexadecimal digits, as `conclave region status` shows them in the other cluster";
-    identifier(&text.replace(' ', "")).map_err(|_| rule.to_owned())
-}
-
 pub(crate) fn verifier_key(text: &str) -> Result<String, String> {
     let key = conclave_backup::read_verifier_key(text)?;
     match AuditKeys::parse(&key) {

@@ -1,13 +1,9 @@
 //! `conclave region`.
 
-mod attend;
 mod follow;
 mod pair;
 mod parting;
 mod status;
-mod vote;
-
-pub(super) use attend::attend;
 
 use super::custody::hsm_keks;
 use super::custody::sender::SendArgs;
@@ -16,15 +12,13 @@ use crate::parse;
 use crate::session::Session;
 use crate::show::regions::{region_json, regions_text};
 use clap::Subcommand;
+use conclave_admin::regions::{self, Decided};
 use conclave_client::v1;
-use conclave_core::Fingerprint;
 use conclave_core::limits::LEASE_MS;
-use conclave_core::regions::{Link, Offer};
+use conclave_core::regions::Offer;
 use conclave_input::{Input, Kind};
 use serde_json::json;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
-use vote::{Ballot, ballot};
 
 pub(crate) const HELP: &str = "\
 Examples:
@@ -40,8 +34,6 @@ Two data centres:
 
 The lease is both how long a region serves without home, and how long a change at home may wait (manual: Regions).";
 
-const FIRST_REQUEST_LOOKS: usize = 20;
-const FIRST_REQUEST_PAUSE: Duration = Duration::from_millis(250);
 const OFFER: Kind = Kind::new("the offer of a region", 64 * 1024);
 
 #[derive(Debug, Subcommand)]
@@ -138,23 +130,39 @@ pub(crate) enum RegionCommand {
 
 #[rustfmt::skip]
 pub(crate) async fn run(command: RegionCommand, session: &Session) -> Result<(), CliError> {
+    let context = session.context();
     match command {
         RegionCommand::Status => status::show(session).await,
         RegionCommand::Follow(args) => follow::run(session, &args).await,
         RegionCommand::Add { region, offer, quota, without_credentials } => add(session, region, &offer, (quota, without_credentials)).await,
-        RegionCommand::Approve { region, fingerprint, share } => approve(session, region, fingerprint, &share).await,
+        RegionCommand::Approve { region, fingerprint, share } => show_link(session, &regions::approve(context, region, fingerprint, &share.options()).await?),
         RegionCommand::Share { keyring, region, lease, second_site } => share(session, keyring, region, lease, second_site).await,
         RegionCommand::Unshare { keyring, region } => unshare(session, keyring, region).await,
         RegionCommand::Hsm(command) => Box::pin(hsm_keks::run(command, session)).await,
-        RegionCommand::Wait => status::wait(session).await,
+        RegionCommand::Wait => regions::wait(context).await.and_then(|()| done(session, "No change waits for a region.")),
         RegionCommand::Remove { region, force } => remove(session, region, force).await,
         RegionCommand::Leave(args) => parting::leave(session, &args).await,
         RegionCommand::HandBack(args) => parting::hand_back(session, &args).await,
         RegionCommand::Pair(args) => pair::propose(session, args).await,
         RegionCommand::ApprovePair(args) => pair::approve(session, &args).await,
         RegionCommand::SwitchOver(args) => pair::switch_over(session, args).await,
-        RegionCommand::TakeOver { share } => parting::take_over(session, &share).await,
+        RegionCommand::TakeOver { share } => parting::show_takeover(session, &regions::take_over(context, &share.options()).await?),
     }
+}
+
+/// Puts the decisions about regions to a custodian who attends, and prints the outcome of each vote. Returns what still waits.
+pub(super) async fn attend(
+    session: &Session,
+    share: &SendArgs,
+    threshold: u32,
+) -> Result<Vec<String>, CliError> {
+    let show = |decided| match decided {
+        Decided::Link(link) => show_link(session, &link),
+        Decided::Pair(approval) => pair::show_approval(session, &approval),
+        Decided::HandBack(tally) => parting::show_tally(session, tally, parting::HANDED_BACK),
+        Decided::Takeover(takeover) => parting::show_takeover(session, &takeover),
+    };
+    regions::attend(session.context(), &share.options(), threshold, &show).await
 }
 
 async fn add(
@@ -176,47 +184,6 @@ async fn add(
     show_link(session, &session.client()?.add_region(request).await?)
 }
 
-async fn approve(
-    session: &Session,
-    region: String,
-    fingerprint: String,
-    share: &SendArgs,
-) -> Result<(), CliError> {
-    let share = share.options().open(session.context()).await?;
-    let regions = session
-        .client()?
-        .get_regions(v1::GetRegionsRequest {})
-        .await?
-        .regions;
-    // The node chooses the rest of the line, which the custodian is shown. A line for another region gets no signature.
-    let typed = hex::decode(fingerprint.trim())
-        .ok()
-        .and_then(|it| Fingerprint::from_slice(&it));
-    let prefix = Link::decision_prefix(&region, typed.unwrap_or_default());
-    let is_it = |it: &v1::Region| {
-        it.decision.starts_with(&prefix) && !it.decision.contains(char::is_control)
-    };
-    let link = regions.into_iter().find(is_it).unwrap_or_default();
-    if link.state() == v1::RegionState::Linked {
-        return show_link(session, &link);
-    }
-    let Ballot {
-        client,
-        set_id,
-        proof,
-        vote,
-    } = ballot(session, share, &link.decision).await?;
-    let request = v1::ApproveRegionRequest {
-        region,
-        fingerprint,
-        set_id,
-        proof,
-        vote,
-        ..Default::default()
-    };
-    show_link(session, &client.approve_region(request).await?)
-}
-
 async fn share(
     session: &Session,
     keyring: String,
@@ -224,27 +191,6 @@ async fn share(
     lease: Option<prost_types::Duration>,
     second_site: Option<bool>,
 ) -> Result<(), CliError> {
-    let client = session.client()?;
-    // Home needs the round trip of a region that was linked a moment ago. The call itself says if the region stays away.
-    for _ in 0..FIRST_REQUEST_LOOKS {
-        let is_new = |it: &v1::Region| {
-            it.name == region && it.state() == v1::RegionState::Linked && it.round_trip_ms == 0
-        };
-        if !client
-            .get_regions(v1::GetRegionsRequest {})
-            .await
-            .is_ok_and(|it| it.regions.iter().any(is_new))
-        {
-            break;
-        }
-        tokio::time::sleep(FIRST_REQUEST_PAUSE).await;
-    }
-    let keys = v1::ListKeysRequest {
-        prefix: format!("{keyring}/"),
-        page_size: 1,
-        ..Default::default()
-    };
-    let warning = format!("keyring {keyring} has no key that you can see: check its name");
     let request = v1::ShareKeyringRequest {
         region,
         keyring,
@@ -252,14 +198,7 @@ async fn share(
         second_site,
         ..Default::default()
     };
-    let region = client.share_keyring(request).await?;
-    if client
-        .list_keys(keys)
-        .await
-        .is_ok_and(|it| it.keys.is_empty())
-    {
-        session.output.warning(&warning);
-    }
+    let region = regions::share(session.context(), request).await?;
     session.output.print(
         || regions_text(std::slice::from_ref(&region)),
         || region_json(&region),

@@ -1,6 +1,7 @@
 //! Shows a pair of sites, or the proposal for one, with the next step.
 
 use crate::output::one_line;
+use conclave_admin::regions::text::{heading, joining_rules};
 use conclave_client::v1::{self, PairState};
 use serde_json::{Value, json};
 
@@ -31,22 +32,6 @@ pub(crate) fn pair_text(pair: &v1::Pair) -> String {
             one_line(&pair.problem)
         ));
     }
-    lines.join("\n")
-}
-
-/// What a custodian must know before an approval.
-pub(crate) fn consequences(pair: &v1::Pair) -> String {
-    let mut lines = vec![
-        heading(pair),
-        "The two sites then trust each other as the nodes of one cluster do:".to_owned(),
-        "  - They have one set of rules on *, which home changes. A name means the same caller in both.".to_owned(),
-        "  - Each accepts the callers of the other.".to_owned(),
-        "  - An administrator can make the standby home, without custodians.".to_owned(),
-    ];
-    if !pair.is_home {
-        lines.push("If this site is a former home, it loses the revocations that only it has: first repeat them in the other site.".to_owned());
-    }
-    lines.extend(joining_rules(pair));
     lines.join("\n")
 }
 
@@ -96,22 +81,4 @@ fn proposal_lines(pair: &v1::Pair) -> Vec<String> {
         "The custodians of site {other} get this site's fingerprint from ours, and run there:\n  conclave region approve-pair {own}"
     ));
     lines
-}
-
-fn heading(pair: &v1::Pair) -> String {
-    let role = if pair.is_home { "home" } else { "the standby" };
-    format!(
-        "A pair with site {} (cluster {}) is proposed. This site will be {role}.",
-        pair.other_name,
-        hex::encode(&pair.other_cluster_id)
-    )
-}
-
-fn joining_rules(pair: &v1::Pair) -> impl Iterator<Item = String> {
-    let rules = &pair.joining_rules;
-    let heading = (!rules.is_empty())
-        .then(|| "These rules of the standby will count in both sites:".to_owned());
-    heading
-        .into_iter()
-        .chain(rules.iter().map(|it| format!("  {}", one_line(it))))
 }

@@ -1,8 +1,8 @@
 //! Shows regions and homes.
 
 use super::time;
-use crate::output::printable;
 use crate::table;
+use conclave_admin::regions::text::{keyring_state, seconds};
 use conclave_client::v1;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -88,71 +88,6 @@ pub(crate) fn regions_text(regions: &[v1::Region]) -> String {
     )
 }
 
-pub(crate) fn home_text(home: &v1::Home) -> String {
-    let cluster = hex::encode(&home.cluster_id);
-    if home.has_fenced {
-        return fence_text(home);
-    }
-    if home.taken_over {
-        return format!(
-            "This cluster has taken over from cluster {cluster}, or has ended a pair with it.\nThat cluster's certificates and credentials still count here."
-        );
-    }
-    let mut lines = vec![
-        format!(
-            "This cluster is a region of cluster {cluster} at {}.",
-            home.web_addresses.join(", ")
-        ),
-        format!(
-            "Fingerprint: {}",
-            if home.fingerprint.is_empty() {
-                "unknown on a sealed node"
-            } else {
-                &home.fingerprint
-            }
-        ),
-    ];
-    let answered = home
-        .answered_at
-        .as_ref()
-        .map_or("not since this node started".to_owned(), |it| {
-            time(Some(it))
-        });
-    lines.push(format!("Last answer of home: {answered}"));
-    if home.follow_approvals_missing > 0 {
-        lines.push(format!(
-            "Custodians who must still approve another home or authority: {}",
-            home.follow_approvals_missing
-        ));
-    }
-    if !home.problem.is_empty() {
-        lines.push(format!(
-            "This node gets no lease: {}",
-            printable(&home.problem)
-        ));
-    }
-    let row = |it: &v1::SharedKeyring| {
-        vec![
-            it.name.clone(),
-            keyring_state(it),
-            it.revision.to_string(),
-            it.key_versions.to_string(),
-            seconds(it.lease_left_ms),
-        ]
-    };
-    let rows: Vec<_> = home.keyrings.iter().map(row).collect();
-    if !rows.is_empty() {
-        lines.extend([
-            String::new(),
-            table::render(
-                &["KEYRING", "STATE", "REVISION", "VERSIONS", "LEASE LEFT"],
-                &rows,
-            ),
-        ]);
-    }
-    lines.join("\n")
-}
-
 /// What people can do after a takeover, in either cluster.
 pub(crate) fn ways_on(home: &v1::Home) -> Option<String> {
     let ways = if home.has_fenced {
@@ -167,20 +102,6 @@ pub(crate) fn ways_on(home: &v1::Home) -> Option<String> {
         )
     };
     (home.has_fenced || home.taken_over).then_some(ways)
-}
-
-fn fence_text(home: &v1::Home) -> String {
-    // After a restore, only the audit log has told this cluster of the takeover.
-    let other = if home.cluster_id.iter().all(|it| *it == 0) {
-        "another cluster".to_owned()
-    } else {
-        format!("cluster {}", hex::encode(&home.cluster_id))
-    };
-    let keyrings: Vec<_> = home.keyrings.iter().map(|it| it.name.as_str()).collect();
-    format!(
-        "This cluster is fenced, because {other} has taken over.\nIt keeps these keyrings, but neither uses nor changes them: {}.",
-        keyrings.join(", ")
-    )
 }
 
 pub(crate) fn region_json(it: &v1::Region) -> Value {
@@ -242,18 +163,4 @@ fn region_state(it: &v1::Region) -> String {
         .as_str_name()
         .trim_start_matches("REGION_STATE_")
         .to_lowercase()
-}
-
-fn keyring_state(it: &v1::SharedKeyring) -> String {
-    it.state()
-        .as_str_name()
-        .trim_start_matches("SHARED_KEYRING_STATE_")
-        .to_lowercase()
-}
-
-fn seconds(length_ms: u64) -> String {
-    match length_ms.div_ceil(1_000) {
-        0 => "-".to_owned(),
-        seconds => format!("{seconds} s"),
-    }
 }

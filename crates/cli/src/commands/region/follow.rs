@@ -1,16 +1,14 @@
 //! `conclave region follow`.
 
 use super::parting::counted;
-use super::vote::{Ballot, ballot, decision_text};
 use crate::commands::custody::sender::SendArgs;
 use crate::error::CliError;
 use crate::parse::{self, Identifier};
 use crate::session::Session;
 use crate::show::regions::home_json;
 use clap::Args;
+use conclave_admin::regions;
 use conclave_client::v1;
-use conclave_core::ClusterId;
-use conclave_core::regions::{Decision, Trust};
 use conclave_input::{Input, Kind};
 use std::path::PathBuf;
 
@@ -41,36 +39,19 @@ pub(crate) struct FollowArgs {
 
 pub(super) async fn run(session: &Session, args: &FollowArgs) -> Result<(), CliError> {
     let authorities =
-        Input::read(&args.home_ca, Kind::CERTIFICATES).and_then(|it| it.certificates());
-    let mut request = v1::FollowHomeRequest {
+        Input::read(&args.home_ca, Kind::CERTIFICATES).and_then(|input| input.certificates());
+    let request = v1::FollowHomeRequest {
         cluster_id: args.home.0.clone(),
-        web_addresses: args.web.iter().map(|it| it.trim().to_owned()).collect(),
+        web_addresses: args
+            .web
+            .iter()
+            .map(|address| address.trim().to_owned())
+            .collect(),
         authorities: authorities.map_err(CliError::input("BAD_CREDENTIALS"))?,
         ..Default::default()
     };
-    let mut client = session.client()?;
-    if args.approve {
-        let (share, present) = (
-            args.share.options().open(session.context()).await?,
-            client.get_regions(v1::GetRegionsRequest {}).await?.home,
-        );
-        let decision = Decision::Follow {
-            home: ClusterId::from_slice(&request.cluster_id).unwrap_or_default(),
-            web: Vec::new(),
-            trust: Trust {
-                authorities: request.authorities.clone(),
-                ..Trust::default()
-            },
-        };
-        let ballot = ballot(session, share, &decision_text(&decision, present.as_ref())).await?;
-        Ballot {
-            client,
-            set_id: request.set_id,
-            vote: request.vote,
-            ..
-        } = ballot;
-    }
-    let home = client.follow_home(request).await?;
+    let share = args.approve.then(|| args.share.options());
+    let home = regions::follow(session.context(), request, share.as_ref()).await?;
     if args.approve && home.follow_approvals_missing > 0 {
         // Standard output may be the file of the offer.
         if session.output.is_json() {

@@ -1,0 +1,188 @@
+//! The decisions about regions that `conclave custody attend` puts to a custodian.
+
+use super::link::approve;
+use super::pair::{self, Approval};
+use super::parting::{Takeover, hand_back, take_over};
+use super::text::{consequences, home_text};
+use super::vote::Tally;
+use crate::custody::sender::SendOptions;
+use crate::dialog::is_yes;
+use crate::{Context, Error, Topic, fleet};
+use conclave_client::v1::{self, PairState, RegionState, SharedKeyringState};
+use conclave_core::Fingerprint;
+
+const FINGERPRINT_RULE: &str =
+    "write 32 hexadecimal digits, as `conclave region status` shows them in the other cluster";
+
+/// The outcome of one vote.
+pub enum Decided {
+    Link(v1::Region),
+    Pair(Approval),
+    HandBack(Tally),
+    Takeover(Takeover),
+}
+
+struct Voter<'a> {
+    context: Context<'a>,
+    share: &'a SendOptions,
+    show: &'a dyn Fn(Decided) -> Result<(), Error>,
+    /// What still waits for the custodian.
+    left: Vec<String>,
+}
+
+/// Asks the custodian about each open decision, votes, and gives each outcome to `show`. Returns what still waits.
+///
+/// A fingerprint must come from the other cluster's people, so the custodian types it.
+pub async fn attend(
+    context: Context<'_>,
+    share: &SendOptions,
+    threshold: u32,
+    show: &dyn Fn(Decided) -> Result<(), Error>,
+) -> Result<Vec<String>, Error> {
+    let all = match context
+        .client()?
+        .get_regions(v1::GetRegionsRequest {})
+        .await
+    {
+        Err(error) if fleet::may_pass(&error) => {
+            return Ok(vec![format!(
+                "nobody knows whether a region waits for you: {error}"
+            )]);
+        }
+        answer => answer.unwrap_or_default(),
+    };
+    let mut voter = Voter {
+        context,
+        share,
+        show,
+        left: Vec::new(),
+    };
+    for link in all.regions {
+        if link.state() == RegionState::Proposed {
+            voter.attend_link(link.name).await?;
+        }
+    }
+    if let Some(proposal) = all.pair.filter(|pair| pair.state() == PairState::Proposed) {
+        voter.attend_pair(&proposal).await?;
+    }
+    if let Some(home) = all.home.filter(|home| home.has_fenced || !home.taken_over) {
+        voter.attend_home(&home, threshold).await?;
+    }
+    Ok(voter.left)
+}
+
+/// Reads a fingerprint as people write it down: in groups, with spaces or hyphens. The error says how to write one.
+pub fn parse_fingerprint(text: &str) -> Result<Fingerprint, &'static str> {
+    let bytes = hex::decode(text.replace([' ', '-'], "")).unwrap_or_default();
+    Fingerprint::from_slice(&bytes).ok_or(FINGERPRINT_RULE)
+}
+
+impl Voter<'_> {
+    async fn attend_link(&mut self, region: String) -> Result<(), Error> {
+        let what = format!("region {region} waits for approval, and can then get keys in clear");
+        let question = "Type the fingerprint that its people read to you";
+        let Some(typed) = self.ask(&what, Topic::Value, question).await? else {
+            self.left.push(what);
+            return Ok(());
+        };
+        (self.show)(Decided::Link(
+            approve(self.context, region, typed, self.share).await?,
+        ))
+    }
+
+    async fn attend_pair(&mut self, proposal: &v1::Pair) -> Result<(), Error> {
+        if proposal.decision.is_empty() || proposal.approvals_missing == 0 {
+            return Ok(());
+        }
+        let shown = format!(
+            "{}\n\nRead this site's fingerprint to the other site's custodians: {}",
+            consequences(proposal),
+            proposal.fingerprint
+        );
+        let what = format!(
+            "a pair with site {} waits for approval",
+            proposal.other_name
+        );
+        let is_as_shown = async |now: &v1::Pair| {
+            if now.decision == proposal.decision {
+                return Ok(());
+            }
+            Err(Error::NothingDone {
+                problem: "the proposal has changed since you saw it".to_owned(),
+                remedy: "run the command again",
+            })
+        };
+        let question = "Type the fingerprint that they read to you";
+        let typed = self.ask(&shown, Topic::Value, question).await?;
+        match typed.as_deref().map(parse_fingerprint) {
+            Some(Ok(other)) => {
+                let approval = pair::vote(self.context, other, self.share, is_as_shown).await?;
+                (self.show)(Decided::Pair(approval))?;
+            }
+            Some(Err(rule)) => self.left.push(format!("{what}: {rule}")),
+            None => self.left.push(what),
+        }
+        Ok(())
+    }
+
+    async fn attend_home(&mut self, home: &v1::Home, threshold: u32) -> Result<(), Error> {
+        let (context, share) = (self.context, self.share);
+        if home.follow_approvals_missing > 0 {
+            self.left.push("a custodian wants this region to trust another home or authority: get its certificate from home's people, and run `conclave region follow --approve`".to_owned());
+        }
+        let is_kept = |keyring: &v1::SharedKeyring| keyring.state() == SharedKeyringState::Kept;
+        if home.keyrings.iter().any(is_kept)
+            && home.approvals_missing == threshold
+            && !home.has_fenced
+        {
+            let what = "this region has keys that its home lacks, and can hand them back";
+            let question = "Type the fingerprint of the hand-back that home's people read to you";
+            let typed = self.ask(what, Topic::Value, question).await?;
+            match typed.and_then(|text| parse_fingerprint(&text).ok()) {
+                Some(receiver) => (self.show)(Decided::HandBack(
+                    hand_back(context, receiver, share).await?,
+                ))?,
+                None => self.left.push(what.to_owned()),
+            }
+        }
+        // An outage of home is no reason to ask. So one custodian begins with `region take-over`.
+        if (1..threshold).contains(&home.approvals_missing) {
+            let (what, question) = if home.has_fenced {
+                (
+                    "a custodian has decided that this cluster takes its keyrings back",
+                    "If the takeover was wrong, type yes",
+                )
+            } else {
+                (
+                    "a custodian has decided that this region takes over from its home",
+                    "If home is lost, type yes",
+                )
+            };
+            let shown = format!("{}\n\n{what}", home_text(home));
+            let answer = self.ask(&shown, Topic::Proceed, question).await?;
+            if answer.is_some_and(|answer| is_yes(&answer)) {
+                (self.show)(Decided::Takeover(take_over(context, share).await?))?;
+            } else {
+                self.left.push(what.to_owned());
+            }
+        }
+        Ok(())
+    }
+
+    /// Explains and asks. Returns `None` if nobody is there, or if the answer is empty.
+    async fn ask(
+        &self,
+        shown: &str,
+        topic: Topic,
+        question: &str,
+    ) -> Result<Option<String>, Error> {
+        let dialog = self.context.dialog;
+        if !dialog.can_ask() {
+            return Ok(None);
+        }
+        dialog.explain(&format!("\n{shown}"));
+        let question = format!("{question}, or nothing to leave it for now:");
+        let answer = dialog.ask(topic.question(&question)).await?;
+        Ok(Some(answer).filter(|answer| !answer.is_empty()))
+    }
+}

@@ -1,0 +1,15 @@
+//! The procedures that link a region to its home, pair two sites, and part them again. Most need the votes of custodians.
+
+mod attend;
+mod follow;
+mod link;
+pub mod pair;
+mod parting;
+pub mod text;
+mod vote;
+
+pub use attend::{Decided, attend, parse_fingerprint};
+pub use follow::follow;
+pub use link::{approve, share, wait};
+pub use parting::{Takeover, TakeoverKind, erase, hand_back, leave, take_over};
+pub use vote::Tally;
