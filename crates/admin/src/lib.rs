@@ -65,6 +65,8 @@ pub mod regions;
 
 pub mod renew;
 
+pub mod restore;
+
 pub mod status;
 
 pub mod table;

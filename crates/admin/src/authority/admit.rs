@@ -132,7 +132,7 @@ impl Admitter {
     }
 
     /// Revokes the certificates of nodes that have left, and of their backup jobs. The next visit tells the others.
-    pub fn retire(&mut self, nodes: &[NodeId]) -> Result<(), Error> {
+    pub(crate) fn retire(&mut self, nodes: &[NodeId]) -> Result<(), Error> {
         let before = self.authority.ledger.clone();
         let is_theirs = |certificate: &Certificate| {
             let mut owners = nodes.iter().copied().map(RemoteIdentity::Node);

@@ -61,7 +61,7 @@ impl Directory {
     }
 
     /// Makes an authority, which exists only after it is saved. Without a token, its key is in a file.
-    pub async fn create(
+    pub(crate) async fn create(
         &self,
         cluster: ClusterId,
         token: Option<Token>,

@@ -76,7 +76,7 @@ impl Invitations {
 
     /// Invites all nodes of the ledger, and the people of its plan who have no certificate, other than `me`. Returns the files.
     /// Only the first node gets the source of a `restore`.
-    pub fn invite_all(
+    pub(crate) fn invite_all(
         &self,
         authority: &mut Authority,
         mut restore: Option<RestoreTerms>,
@@ -138,7 +138,7 @@ impl HsmChoice {
     }
 
     /// Checks the choice, and takes from `planned` what it leaves open.
-    pub fn choose(&self, planned: Option<&NodeHsm>) -> Result<NodeHsm, Error> {
+    pub(crate) fn choose(&self, planned: Option<&NodeHsm>) -> Result<NodeHsm, Error> {
         let wrong = |problem: &str| Error::Usage {
             problem: problem.to_owned(),
             remedy: "give --hsm with the whole path of the PKCS#11 module on the nodes, or `softhsm`, or `software`",

@@ -5,7 +5,7 @@ mod questions;
 mod summary;
 
 pub use apis::Apis;
-pub use summary::{describe_hsm, describe_nodes, hand_out};
+pub(crate) use summary::{describe_hsm, describe_nodes, hand_out};
 
 use crate::authority::{Directory, HsmChoice, Invitations};
 use crate::place::Place;
@@ -125,7 +125,7 @@ impl Draft {
 }
 
 /// Returns the principal of the backup jobs, and their repository. `None` for `none`.
-pub fn check_repository(location: &str) -> Result<Option<(PrincipalName, String)>, Error> {
+pub(crate) fn check_repository(location: &str) -> Result<Option<(PrincipalName, String)>, Error> {
     let is_plain = |letter: char| letter.is_alphanumeric() || "/:._-".contains(letter);
     let is_valid = (location.starts_with('/') || location.starts_with("s3://"))
         && location.chars().all(is_plain);
@@ -139,13 +139,13 @@ pub fn check_repository(location: &str) -> Result<Option<(PrincipalName, String)
     Ok(is_valid.then(|| (name, location.to_owned())))
 }
 
-pub fn members_at(places: &[Place]) -> Vec<Member> {
+pub(crate) fn members_at(places: &[Place]) -> Vec<Member> {
     let numbered = (1..).zip(places);
     numbered.map(|(number, at)| at.member(number)).collect()
 }
 
 /// Checks that these members can begin a cluster, and gives them ids from `first` on.
-pub fn check_members(first: NodeId, members: Vec<Member>) -> Result<Vec<Node>, Error> {
+pub(crate) fn check_members(first: NodeId, members: Vec<Member>) -> Result<Vec<Node>, Error> {
     let count = members.len();
     if count > VOTERS_MAX || count.is_multiple_of(2) {
         return wrong(
@@ -174,7 +174,7 @@ pub fn check_members(first: NodeId, members: Vec<Member>) -> Result<Vec<Node>, E
 }
 
 /// Makes a user's path good for other directories and later commands.
-pub fn absolute(path: &Path) -> PathBuf {
+pub(crate) fn absolute(path: &Path) -> PathBuf {
     let path = conclave_input::locate(Path::new(""), path);
     std::path::absolute(&path).unwrap_or(path)
 }

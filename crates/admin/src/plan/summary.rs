@@ -61,12 +61,12 @@ impl fmt::Display for Planned {
     }
 }
 
-pub fn describe_nodes(nodes: &[Node]) -> String {
+pub(crate) fn describe_nodes(nodes: &[Node]) -> String {
     let describe = |node: &Node| format!("{} at {}", node.name, node.addresses.api);
     nodes.iter().map(describe).collect::<Vec<_>>().join(", ")
 }
 
-pub fn describe_hsm(hsm: &NodeHsm) -> String {
+pub(crate) fn describe_hsm(hsm: &NodeHsm) -> String {
     match hsm {
         NodeHsm::Pkcs11 { module, token, .. } => format!(
             "token {token} of {}. It also keeps the node's TLS key",
@@ -79,7 +79,7 @@ pub fn describe_hsm(hsm: &NodeHsm) -> String {
 }
 
 /// Lists the files of invitations, and says what to do with them.
-pub fn hand_out(invitations: &[PathBuf]) -> String {
+pub(crate) fn hand_out(invitations: &[PathBuf]) -> String {
     let files = invitations.iter().map(|file| file.display().to_string());
     let files = files.collect::<Vec<_>>().join("\n  ");
     format!("Hand each invitation to its owner, and keep it secret:\n  {files}")

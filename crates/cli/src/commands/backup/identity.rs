@@ -33,24 +33,15 @@ pub(crate) struct OpeningArgs {
     pub(crate) share: ShareArgs,
     /// The cluster's verifier key, its succession, or the record of its ceremony [default: the key beside your share]
     #[arg(long, value_name = "KEY", value_parser = conclave_backup::read_verifier_key)]
-    verifier_key: Option<String>,
-}
-
-impl OpeningArgs {
-    pub(crate) async fn open(&self, location: &str, session: &Session) -> Result<Opener, CliError> {
-        let verifier_key = self.verifier_key.as_deref();
-        Opener::new(
-            location,
-            &self.share.options(),
-            verifier_key,
-            session.context(),
-        )
-        .await
-    }
+    pub(crate) verifier_key: Option<String>,
 }
 
 pub(crate) async fn run(args: &IdentityArgs, session: &Session) -> Result<(), CliError> {
-    let opener = args.opening.open(&args.place, session).await?;
+    let (share, key) = (
+        args.opening.share.options(),
+        args.opening.verifier_key.as_deref(),
+    );
+    let opener = Opener::new(&args.place, &share, key, session.context()).await?;
     opener.save(&args.place, &args.out)?;
     let said = || format!("{} opens the backups. Keep it secret.", args.out.display());
     session.output.print(said, || json!({ "file": args.out }))

@@ -1,14 +1,14 @@
 //! [`Reading`]: the backup to restore with its later records, as the first new node will read them.
 
-use super::RestoreArgs;
-use crate::error::CliError;
-use conclave_admin::backup::identity::Opener;
+use super::Restore;
+use crate::Error;
+use crate::backup::identity::Opener;
+use crate::plan::absolute;
 use conclave_backup::{Replay, Report, Selection, Trust, Verified, Wanted, read_checkpoint};
-use conclave_core::members::Member;
+use conclave_core::members::Seat;
 use conclave_core::{NodeId, TimeMs};
-use conclave_env::Clock as _;
-use conclave_env::os::OsClock;
 use conclave_pki::{NodeHsm, RestoreSource};
+use std::collections::BTreeMap;
 use toml::Table;
 
 pub(super) struct Reading {
@@ -24,17 +24,22 @@ pub(super) struct Reading {
 }
 
 impl Reading {
-    /// `place` is the whole name of `args.from`.
-    pub(super) fn of(args: &RestoreArgs, place: &str, opener: &Opener) -> Result<Self, CliError> {
+    /// Verifies the backup, and replays the later records.
+    pub(super) fn of(restore: &Restore, opener: &Opener, now: TimeMs) -> Result<Self, Error> {
+        let location = if restore.from.contains("://") {
+            restore.from.clone()
+        } else {
+            absolute(restore.from.as_ref()).display().to_string()
+        };
         let wanted = Wanted {
-            location: Some(place),
+            location: Some(&location),
             records: &[],
             identity: opener.identity.clone(),
-            until: args.until,
-            undo: args.undo.as_deref(),
+            until: restore.until,
+            undo: restore.undo.as_deref(),
         };
         let mut selection = Selection::find(&wanted, Trust::new(&opener.verifier_key)?)?;
-        let checkpoints = args.checkpoints.iter().map(|path| read_checkpoint(path));
+        let checkpoints = restore.checkpoints.iter().map(|path| read_checkpoint(path));
         let checkpoints = checkpoints.collect::<Result<Vec<_>, _>>()?;
         for checkpoint in &checkpoints {
             selection.add_checkpoint(checkpoint)?;
@@ -44,14 +49,14 @@ impl Reading {
         let sink = &mut |_| Ok(());
         let verified = Verified::backup(source.pieces(), &trust, sink)?;
         let (taken_at, settings) = (verified.state.time(), verified.settings.clone());
-        let mut replay = Replay::new(verified, trust, OsClock.now());
+        let mut replay = Replay::new(verified, trust, now);
         if let Some(record) = until {
             replay.stop_changes_at(record)?;
         }
         replay.read_later(Vec::new(), std::slice::from_ref(&source), sink)?;
         let report = replay.report();
         if until.is_some_and(|record| record >= replay.size()) {
-            return Err(CliError::NothingDone {
+            return Err(Error::NothingDone {
                 problem: format!(
                     "the repository has only the first {} records",
                     replay.size()
@@ -62,7 +67,7 @@ impl Reading {
         let identities = opener.for_node(&source, replay.state())?;
         Ok(Self {
             source: RestoreSource {
-                place: place.to_owned(),
+                place: location,
                 verifier_key: opener.verifier_key.clone(),
                 identities: identities.text().unwrap_or_default().to_owned(),
                 checkpoints,
@@ -79,11 +84,11 @@ impl Reading {
         })
     }
 
-    pub(super) fn members(&self) -> impl Iterator<Item = (NodeId, &Member, bool)> {
-        let seats = self.replay.state().members().seats().iter();
-        seats.map(|(id, seat)| (*id, &seat.member, seat.votes))
+    pub(super) fn seats(&self) -> &BTreeMap<NodeId, Seat> {
+        self.replay.state().members().seats()
     }
 
+    /// Returns the HSM of the node that took the backup.
     pub(super) fn hsm(&self) -> Option<NodeHsm> {
         let all = self.sections();
         let text = |name| all.get("hsm")?.get(name)?.as_str();
@@ -97,7 +102,7 @@ impl Reading {
         })
     }
 
-    /// For people.
+    /// Says which ports the new nodes open, and which settings they cannot take over.
     pub(super) fn listeners(&self) -> String {
         let all = self.sections();
         let port = |name: &str| {
@@ -109,16 +114,11 @@ impl Reading {
         let lacking = [
             all.get("console").map(|_| "[console]"),
             all.get("web")
-                .and_then(|it| it.get("certificates"))
+                .and_then(|web| web.get("certificates"))
                 .map(|_| "web.certificates"),
         ];
-        let lacking = lacking.into_iter().flatten().flat_map(|it| {
-            [
-                ". ",
-                it,
-                " needs files of the old machines, so node.toml gets it as a comment",
-            ]
-        });
+        let why = " needs files of the old machines, so node.toml gets it as a comment";
+        let lacking = (lacking.into_iter().flatten()).flat_map(|name| [". ", name, why]);
         ports.collect::<Vec<_>>().join(", ") + &lacking.collect::<String>()
     }
 

@@ -1,18 +1,17 @@
-//! `conclave backup restore`: plans a restore from a repository, writes its invitations, and leads it to the end (docs/adr/0073).
-
-mod lead;
-mod plan;
-mod reading;
+//! `conclave backup restore`.
 
 use super::authority::{AuthorityArgs, HsmArgs, InvitationArgs};
 use super::backup::identity::OpeningArgs;
 use crate::error::CliError;
-use crate::parse::{host, key_name, principal};
+use crate::parse::{host, key_name, principal_name};
 use crate::session::Session;
 use crate::waiting::WaitArgs;
 use clap::Args;
 use conclave_admin::place::{self, Place};
-use conclave_pki::Ledger;
+use conclave_admin::restore::Restore;
+use conclave_core::PrincipalName;
+use conclave_env::os::OsEntropy;
+use serde_json::json;
 use std::path::PathBuf;
 
 const HELP: &str = "\
@@ -36,8 +35,8 @@ pub(crate) struct RestoreArgs {
     #[arg(long = "node", value_name = place::FORM, value_delimiter = ',', value_parser = Place::parse)]
     nodes: Vec<Place>,
     /// An administrator who gets an invitation [default: all who may change the rules on *]
-    #[arg(long = "admin", value_name = "NAME", value_delimiter = ',', value_parser = principal)]
-    admins: Vec<String>,
+    #[arg(long = "admin", value_name = "NAME", value_delimiter = ',', value_parser = principal_name)]
+    admins: Vec<PrincipalName>,
     /// Go back to before this key was last deactivated, compromised or destroyed. Later changes are left out
     #[arg(long, value_name = "KEY", value_parser = key_name, conflicts_with = "until")]
     undo: Option<String>,
@@ -75,27 +74,37 @@ pub(crate) struct RestoreArgs {
 }
 
 pub(crate) async fn run(args: RestoreArgs, session: &Session) -> Result<(), CliError> {
-    let dir = args.authority.directory().path()?.to_owned();
-    let ledger = Ledger::exists_in(&dir).then(|| Ledger::read(&dir));
-    let ledger = ledger.transpose()?;
-    let (authority, custodian) =
-        if !args.again && ledger.as_ref().is_some_and(|it| it.restoring.is_some()) {
-            let note = "going on with the restore that is planned. To plan another, add --again";
-            session.output.note(note);
-            let (_, custodian) = args
-                .opening
-                .share
-                .options()
-                .open_if_any(session.context())
-                .await?;
-            (
-                args.authority.directory().open(session.context()).await?,
-                custodian,
-            )
-        } else {
-            let opener = args.opening.open(&args.from, session).await?;
-            let planned = Box::pin(plan::plan(&args, (&opener, ledger), session)).await?;
-            (planned, opener.custodian)
-        };
-    Box::pin(lead::lead(&args, authority, custodian, session)).await
+    let restore = Restore {
+        from: args.from,
+        nodes: args.nodes,
+        admins: args.admins,
+        undo: args.undo,
+        until: args.until,
+        checkpoints: args.checkpoints,
+        accepts_loss: args.accept_loss,
+        has_agreed: args.yes,
+        again: args.again,
+        backup_to: args.backup_to,
+        hosts: args.names,
+        hsm: args.hsm.choice(),
+        share: args.opening.share.options(),
+        verifier_key: args.opening.verifier_key,
+        invitations: args.invitations.terms(),
+        authority: args.authority.directory(),
+        wait: args.wait.wait,
+    };
+    let done = restore.run(&OsEntropy::new(), session.context()).await?;
+    let text = || {
+        let late = (!done.invited.is_empty()).then(|| {
+            format!("\nInvited, and not enrolled yet: {}. After their `conclave enrol`, run `conclave authority admit`.", done.invited.join(", "))
+        });
+        format!(
+            "The cluster is restored: {} nodes vote, and are unsealed. If the report has listed changes to repeat, make them now.{}\n\
+             The authority is in {}. If it is new, hand it to an administrator, and give each program a new invitation.",
+            done.endpoints.len(),
+            late.unwrap_or_default(),
+            done.authority.display()
+        )
+    };
+    session.output.print(text, || json!(done))
 }

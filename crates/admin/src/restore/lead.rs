@@ -1,0 +1,135 @@
+//! The second half of a restore: admits nodes and people, gives the planner's share, and waits until the cluster is whole. Each look at
+//! the cluster decides the next step, so this can be repeated at any time.
+
+use super::{Restore, Restored};
+use crate::authority::Admitter;
+use crate::custody::sender::Sender;
+use crate::custody::{Custodian, unseal};
+use crate::limits::STATUS_MAX;
+use crate::waiting::Waiting;
+use crate::{Context, Error, fleet, text};
+use conclave_client::{Client, ClientError, v1};
+use conclave_env::RemoteIdentity;
+use conclave_pki::files::replace;
+use conclave_pki::limits::CERTIFICATE_DAYS_DEFAULT;
+use conclave_pki::{Authority, Certificate, Ledger, bundle, fingerprint};
+use std::sync::Arc;
+
+impl Restore {
+    pub(super) async fn lead(
+        &self,
+        mut authority: Authority,
+        custodian: Option<Custodian>,
+        context: Context<'_>,
+    ) -> Result<Restored, Error> {
+        let is_enrolled = move_profile(&mut authority, context)?;
+        let custodian = custodian.filter(|_| is_enrolled);
+        let sender = custodian.map(|custodian| custodian.sender(context));
+        let (mut sender, mut admitter) = (sender.transpose()?, Admitter::new(authority));
+        let mut waiting = Waiting::new(self.wait, context.dialog);
+        while let Some(missing) = self.step(&mut admitter, sender.as_mut(), context).await? {
+            admitter.pause(&mut waiting, &missing).await?;
+        }
+        // Only now: somebody who gives the restore up may need the old nodes.
+        let restoring = admitter.authority.ledger.restoring.take();
+        let old_nodes = restoring.map(|restoring| restoring.old_nodes);
+        if let Err(error) = admitter.retire(&old_nodes.unwrap_or_default()) {
+            let warning = format!("the old nodes are not revoked: {error}");
+            context.dialog.warn(&warning);
+        }
+        admitter.visit(context).await?;
+        let invited = admitter.invited(context.clock.now()).into_iter();
+        Ok(Restored {
+            cluster_id: admitter.authority.ledger.cluster.to_string(),
+            endpoints: endpoints(&admitter.authority.ledger),
+            authority: admitter.authority.dir().to_owned(),
+            invited: invited.map(|(name, _)| name).collect(),
+        })
+    }
+
+    /// Does what can be done now. Returns what is missing.
+    async fn step(
+        &self,
+        admitter: &mut Admitter,
+        sender: Option<&mut Sender<'_>>,
+        context: Context<'_>,
+    ) -> Result<Option<String>, Error> {
+        let visit = admitter.visit(context).await?;
+        let authority = &mut admitter.authority;
+        let ledger = authority.ledger.clone();
+        let failures = visit.failures(&ledger).join("\n  ");
+        let absent =
+            (!failures.is_empty()).then(|| format!("nodes to enrol and to run:\n  {failures}"));
+        if visit.reached().is_empty() {
+            return Ok(Some(absent.unwrap_or_default()));
+        }
+        if let Some(sender) = sender {
+            let trusted = ledger.nodes.iter().filter(|_| self.has_agreed);
+            for issued in trusted.filter_map(|new| ledger.current_of(&RemoteIdentity::Node(new.id)))
+            {
+                sender.trust(fingerprint(issued.certificate.public_key()));
+            }
+            authority.release_during(unseal::round(sender)).await??;
+        }
+        if absent.is_some() {
+            return Ok(absent);
+        }
+        let network = Arc::new(authority.network()?);
+        let client = fleet::connect(endpoints(&ledger), network, STATUS_MAX)?;
+        let unfinished = unfinished(&client, &ledger).await;
+        Ok(unfinished.unwrap_or_else(|_| Some("the nodes to start".to_owned())))
+    }
+}
+
+/// Gives the planner's own profile the new addresses, and a certificate of a new authority. Returns false if they have no such profile.
+fn move_profile(authority: &mut Authority, context: Context<'_>) -> Result<bool, Error> {
+    let is_of_cluster = context.profile.cluster() == Some(authority.ledger.cluster);
+    let Some(profile) = context.profile.enrolled().filter(|_| is_of_cluster) else {
+        return Ok(false);
+    };
+    let old = Certificate::read(&profile.cert())?;
+    if let (Some(who), None) = (old.identity(), authority.ledger.issuer_of(&old)) {
+        let new = authority.issue(&who, old.public_key(), &[], CERTIFICATE_DAYS_DEFAULT)?;
+        authority.save()?;
+        replace(&profile.ca(), bundle(authority.ledger.authorities()))?;
+        replace(&profile.cert(), new.pem())?;
+    }
+    profile.save_endpoints(&endpoints(&authority.ledger), context.clock.now())?;
+    Ok(true)
+}
+
+/// Returns what the running nodes still lack, to complete "waiting for".
+async fn unfinished(client: &Client, ledger: &Ledger) -> Result<Option<String>, ClientError> {
+    let (mut sealed, mut recovery) = (Vec::new(), v1::Recovery::default());
+    for node in &ledger.nodes {
+        let asked = client.member(node.id.0, &node.addresses.api)?;
+        let request = v1::ClusterStatusRequest::default();
+        let status = asked.cluster_status(request).await?;
+        if status.seal() != v1::SealState::Unsealed {
+            sealed.push(node.name.as_str());
+        }
+        recovery = status.recovery.unwrap_or_default();
+    }
+    if recovery.voters as usize != ledger.nodes.len() {
+        return Ok(Some("the nodes to join".to_owned()));
+    }
+    if !sealed.is_empty() {
+        let (needed, sealed) = (recovery.custodians_needed, sealed.join(", "));
+        return Ok(Some(format!("{needed} custodians to unseal {sealed}")));
+    }
+    let restored_ms = (ledger.restoring.as_ref()).map_or(0, |restoring| restoring.backup_at.0);
+    let has_job = ledger.plan.iter().any(|plan| plan.backup.is_some());
+    let is_old = text::time(recovery.backup_at.as_ref()) == text::time_ms(restored_ms);
+    Ok((has_job && is_old).then(|| {
+        let problems = recovery.warnings.iter().flat_map(|line| ["\n  ", line]);
+        format!(
+            "the first backup. Its job needs the rule `allow backup audit,backup on *`{}",
+            problems.collect::<String>()
+        )
+    }))
+}
+
+fn endpoints(ledger: &Ledger) -> Vec<String> {
+    let nodes = ledger.nodes.iter();
+    nodes.map(|node| node.addresses.api.clone()).collect()
+}
