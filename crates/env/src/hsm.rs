@@ -3,13 +3,14 @@
 //! Each key has a handle, which belongs to one session of the module. After the session is lost, or after [`Hsm::clear`], every
 //! handle gives [`HsmError::KeyGone`]. Secrets are written into the caller's buffers, and never returned as values.
 
+mod control;
 mod scheme;
-
-pub use conclave_types::algorithm::{EcCurve, Hash, HsmKeyKind, OaepHash, RsaSize};
-pub use scheme::SignatureScheme;
 
 use crate::limits::{KEK_BYTES, KEY_BYTES};
 use async_trait::async_trait;
+pub use conclave_types::algorithm::{EcCurve, Hash, HsmKeyKind, OaepHash, RsaSize};
+pub use control::HsmControl;
+pub use scheme::SignatureScheme;
 use thiserror::Error;
 
 /// The handle of a key inside the module.

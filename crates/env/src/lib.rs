@@ -22,19 +22,19 @@ pub mod os;
 pub mod power;
 pub mod store;
 mod turns;
+pub mod waiting;
 
 pub use archive::Archive;
 pub use clock::Clock;
 pub use entropy::Entropy;
-pub use hsm::{Hsm, HsmError, HsmKey, HsmKeyKind};
+pub use hsm::{Hsm, HsmControl, HsmError, HsmKey, HsmKeyKind};
 pub use network::{
     Audience, Chain, Credential, CredentialKind, Expect, Incoming, Io, Network, Remote,
     RemoteIdentity,
 };
+use std::sync::Arc;
 pub use store::{Batch, Database, Rows, Storage, Store, StoreError, Tables};
 pub use turns::{Turn, Turns};
-
-use std::sync::Arc;
 
 /// Everything outside the process that a node uses.
 #[derive(Clone)]
@@ -43,6 +43,7 @@ pub struct Env {
     pub entropy: Arc<dyn Entropy>,
     pub network: Arc<dyn Network>,
     pub storage: Arc<dyn Storage>,
-    pub hsm: Arc<dyn Hsm>,
+    /// Only the keystore gets the [`Hsm`] itself.
+    pub hsm: HsmControl,
     pub archive: Option<Arc<dyn Archive>>,
 }

@@ -13,10 +13,10 @@ use crate::config::Config;
 use crate::error::ServiceError;
 use crate::host::Host;
 use crate::limits::{DEADLINE_DEFAULT, LONG_INPUT_BYTES_MAX};
-use crate::material::{Seal, Unsealed};
 use crate::observer::Observer;
 use crate::pipeline::{Refusals, UsePipeline};
 use crate::replica::{Reads, ReplicaSlot};
+use crate::seal::Seal;
 use crate::telemetry::Telemetry;
 use arc_swap::ArcSwap;
 use conclave_core::members::Addresses;
@@ -27,6 +27,7 @@ use conclave_core::{
 use conclave_door_kit::WithoutWaiting;
 use conclave_door_vault::LongInputs;
 use conclave_env::{Env, Remote, RemoteIdentity, Turns};
+use conclave_keystore::{Keystore, Unsealed};
 use conclave_proto::ApiRequest;
 use conclave_proto::v1::{ReadConsistency, SealState};
 use conclave_raft::{Agreement, Replica};
@@ -52,6 +53,7 @@ pub struct NodeContext {
     pub(crate) host: OnceLock<Arc<dyn Host>>,
     pub(crate) port_orders: mpsc::Sender<PortOrder>,
     pub env: Env,
+    pub(crate) keystore: Keystore,
     pub replica: ReplicaSlot,
     pub pipeline: UsePipeline,
     pub refusals: Refusals,

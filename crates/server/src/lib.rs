@@ -1,6 +1,6 @@
 //! One node of Conclave: it authenticates, authorises, seals and unseals, commits uses, and serves.
 //!
-//! The node reaches the outside only through [`conclave_env::Env`]. So the simulator runs the same code as the binary
+//! The node reaches the outside only through [`conclave_env::Env`] and its keystore. So the simulator runs the same code as the binary
 //! `conclaved`, which builds the real environment.
 
 mod admission;
@@ -16,12 +16,12 @@ mod host;
 mod jobs;
 pub mod limits;
 mod login;
-mod material;
 mod node;
 mod observer;
 mod pipeline;
 mod replica;
 pub mod restore;
+mod seal;
 mod serve;
 mod services;
 mod stopping;
@@ -33,10 +33,8 @@ pub use callers::Caller;
 pub use certificate_store::CertificateStore;
 pub use config::{Config, ConfigError};
 pub use context::NodeContext;
-pub use custody::Rehearsal;
 pub use error::{LoginProblem, PageTokenError, Pending, Relayed, ServiceError, ShareProblem};
 pub use host::Host;
-pub use material::{UnderRoot, VersionPlace, locked_in};
 pub use node::{MakeHost, Node, StartError};
 pub use serve::{ListenError, wait_for_certificate};
 pub use telemetry::RecentWarnings;

@@ -140,47 +140,16 @@ pub const CALLS_IN_FLIGHT_MAX: usize = 8_192;
 
 /// Batch items of one principal that a node works on at the same time.
 pub const BATCH_ITEMS_EACH: usize = 2 * BATCH_ITEMS_MAX;
-/// For batches whose items take milliseconds: a node works on this many batches of one principal at a time, and on the
-/// others in order. Otherwise all of them would end late.
-pub const LONG_BATCHES_EACH: usize = 2;
-/// A batch with at most this many items needs no turn at the cores.
-pub const TURNLESS_ITEMS_MAX: usize = 32;
-/// Unless they have more bytes than this together.
-pub const TURNLESS_BYTES_MAX: usize = TURNLESS_ITEMS_MAX * PLAINTEXT_BYTES_MAX;
-/// A batch with at most this many short messages needs no turn either: handing them to other threads would cost more than the work.
-pub const TURNLESS_MESSAGES_MAX: usize = 128;
-/// The bytes of all these messages.
-pub const TURNLESS_MESSAGE_BYTES_MAX: usize = 64 * 1024;
-/// Items that a core does in one turn, if an item takes microseconds.
-pub const TURN_ITEMS: usize = 256;
-/// Items that a core does in one turn, if an item takes milliseconds.
-pub const TURN_LONG_ITEMS: usize = 4;
-/// Calls of one batch that wait at the HSM at the same time.
-pub const HSM_CALLS_AHEAD: usize = 16;
-/// Places at the HSM for the calls of one principal. A call that takes microseconds needs one place.
-pub const HSM_PLACES_EACH: usize = 64;
-/// Places that a call needs if it takes milliseconds.
-pub const HSM_PLACES_LONG: usize = 16;
-/// Places at the HSM for the calls of all principals. The HSM's queue has room for them.
-pub const HSM_PLACES: usize = 512;
-/// Bytes of a message that an HSM signs or authenticates.
-pub const HSM_MESSAGE_BYTES_MAX: usize = 64 * 1024;
 /// Calls that may wait for each kind of session of the HSM.
 pub const HSM_QUEUE_MAX: usize = 1_024;
 /// The highest `hsm.sessions`. Each session has a thread.
 pub const HSM_SESSIONS_MAX: usize = 64;
 /// How often the HSM must refuse the KEKs on its token before the node destroys them.
 pub const HSM_REFUSALS_MAX: usize = 3;
-/// How often one use loads its key again, because other uses have evicted it from the HSM.
-pub const HSM_RELOADS_MAX: usize = 16;
 /// The lowest `hsm.keys_max`.
 pub const HSM_KEYS_MIN: usize = 8;
 /// How long a node waits for its HSM before it starts without it.
 pub const HSM_START_MAX: Duration = Duration::from_secs(10);
-/// How long a node waits before it asks a busy HSM again to remove a key.
-pub const HSM_BUSY_PAUSE: Duration = Duration::from_millis(50);
-/// Random bytes drawn from the HSM at a time for data keys.
-pub const DRAWN_BYTES: usize = 4_096;
 
 /// Use records in one batch of the use pipeline.
 pub const BATCH_RECORDS_MAX: usize = 1_024;
@@ -243,13 +212,6 @@ pub const REFUSED_PRINCIPALS_MAX: usize = 4_096;
 /// One principal alone gets half of these places.
 pub const REFUSALS_WAITING_MAX: usize = 8_192;
 
-/// Unwrapped versions kept ready.
-pub const LOADED_VERSIONS_MAX: usize = 4_096;
-
-/// RSA keys that a node makes at the same time.
-pub const PRIMES_AT_ONCE: usize = 1;
-
-pub const UNSEAL_ATTEMPT_LIFE: Duration = Duration::from_secs(600);
 /// How often a leader checks whether it must form the cluster.
 pub const FORM_INTERVAL: Duration = Duration::from_millis(50);
 /// How often the leader checks whether something is due.

@@ -9,15 +9,16 @@ use crate::limits::{
     BACKUPS_MAX, BATCH_ITEMS_EACH, CALLS_IN_FLIGHT_MAX, READ_AT_ONCE_BYTES, REQUESTS_BYTES_MAX,
     SESSION_USES_EACH, SHUTDOWN_MAX, STRANGERS_EACH, STRANGERS_MAX,
 };
-use crate::material::Seal;
 use crate::observer::Observer;
 use crate::pipeline::{Refusals, UsePipeline};
 use crate::replica::{Reads, ReplicaSlot, Slot};
+use crate::seal::Seal;
 use crate::serve::{self, ListenError, Listeners, Ports};
 use crate::telemetry::Telemetry;
 use arc_swap::ArcSwap;
 use conclave_core::members::Member;
 use conclave_env::{Env, Turns};
+use conclave_keystore::Keystore;
 use conclave_raft::{RaftError, Replica, ReplicaConfig};
 use futures::future::BoxFuture;
 use std::sync::{Arc, OnceLock};
@@ -72,22 +73,32 @@ pub(crate) fn draw(env: &Env) -> u64 {
 impl Node {
     /// Starts a node. It is sealed, unless its HSM kept the KEKs. After an error, nothing is left running.
     #[inline(never)]
-    pub fn start(env: Env, config: Config) -> BoxFuture<'static, Result<Self, StartError>> {
+    pub fn start(
+        env: Env,
+        keystore: Keystore,
+        config: Config,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
         // An async function is compiled in each crate that awaits it, with all that it spawns. A boxed one is compiled once.
-        Box::pin(Self::launch(env, config, None))
+        Box::pin(Self::launch(env, keystore, config, None))
     }
 
     /// Like [`Self::start`], for a node that has files. `host` is called before the node serves anybody.
     #[inline(never)]
     pub fn start_in(
         env: Env,
+        keystore: Keystore,
         config: Config,
         host: MakeHost,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
-        Box::pin(Self::launch(env, config, Some(host)))
+        Box::pin(Self::launch(env, keystore, config, Some(host)))
     }
 
-    async fn launch(env: Env, config: Config, host: Option<MakeHost>) -> Result<Self, StartError> {
+    async fn launch(
+        env: Env,
+        keystore: Keystore,
+        config: Config,
+        host: Option<MakeHost>,
+    ) -> Result<Self, StartError> {
         let Member { api, peer, .. } = config.this_member().clone();
         let listeners = Listeners::open(&env, &config).await?;
         let replica = Replica::start(&env, replica_config(&config, draw(&env))).await?;
@@ -97,6 +108,7 @@ impl Node {
         let (port_orders, orders) = mpsc::channel(1);
         let context = Arc::new(NodeContext::new(
             env,
+            keystore,
             config,
             (slot, pipeline),
             (stopping.clone(), port_orders),
@@ -165,6 +177,7 @@ impl Node {
 impl NodeContext {
     fn new(
         env: Env,
+        keystore: Keystore,
         config: Config,
         (slot, pipeline): (ReplicaSlot, UsePipeline),
         (stopping, port_orders): (watch::Receiver<bool>, mpsc::Sender<PortOrder>),
@@ -173,7 +186,7 @@ impl NodeContext {
             settings: ArcSwap::from_pointee(config.clone()),
             host: OnceLock::new(),
             port_orders,
-            seal: Seal::new(),
+            seal: Seal::new(&keystore),
             telemetry: Telemetry::new(&env, &config),
             refusals: Refusals::new(pipeline.clone(), slot.clone(), config.node),
             pipeline,
@@ -210,6 +223,7 @@ impl NodeContext {
             bearers: parking_lot::Mutex::default(),
             config,
             env,
+            keystore,
         }
     }
 

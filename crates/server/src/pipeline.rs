@@ -122,7 +122,7 @@ impl UsePipeline {
         command: &Command,
     ) -> Result<Turn, ServiceError> {
         let places = weighed(command.encoded_bytes()).max(WRITE_BYTES_MIN);
-        self.log.take(asker, places).await
+        Ok(self.log.take(asker, places).await?)
     }
 
     /// Commits the records of one call, and returns a verdict for each. They share one entry, unless they are too long for it. The

@@ -5,7 +5,7 @@ pub(crate) mod caller;
 
 use super::tls_error::TlsError;
 use crate::limits::CERTIFICATE_SIGNATURE_TIMEOUT;
-use conclave_env::{Hsm, HsmError};
+use conclave_env::{HsmControl, HsmError};
 use der::Encode as _;
 use der::asn1::UintRef;
 use ring::digest::{SHA256, digest};
@@ -28,14 +28,15 @@ const POINT_BYTES: usize = 65;
 pub struct CertificateKey(Arc<Inner>);
 
 struct Inner {
-    hsm: Arc<dyn Hsm>,
+    hsm: HsmControl,
     label: String,
     /// A `SubjectPublicKeyInfo`.
     public: Vec<u8>,
 }
 
 impl CertificateKey {
-    pub async fn find(hsm: Arc<dyn Hsm>, label: &str) -> Result<Self, TlsError> {
+    pub async fn find(hsm: impl Into<HsmControl>, label: &str) -> Result<Self, TlsError> {
+        let hsm = hsm.into();
         let found = hsm.find_certificate_key(label).await?;
         let missing = || TlsError::KeyMissing {
             label: label.to_owned(),
@@ -45,12 +46,13 @@ impl CertificateKey {
     }
 
     /// Makes the key if it does not exist.
-    pub async fn make(hsm: Arc<dyn Hsm>, label: &str) -> Result<Self, TlsError> {
+    pub async fn make(hsm: impl Into<HsmControl>, label: &str) -> Result<Self, TlsError> {
+        let hsm = hsm.into();
         let public = hsm.make_certificate_key(label).await?;
         Ok(Self::new(hsm, label, public))
     }
 
-    fn new(hsm: Arc<dyn Hsm>, label: &str, public: Vec<u8>) -> Self {
+    fn new(hsm: HsmControl, label: &str, public: Vec<u8>) -> Self {
         let label = label.to_owned();
         Self(Arc::new(Inner { hsm, label, public }))
     }

@@ -11,7 +11,7 @@ use conclave_crypto::{
     kwp,
 };
 use conclave_env::Entropy;
-use conclave_server::{UnderRoot, locked_in};
+use conclave_keystore::{UnderRoot, locked_in};
 
 pub(crate) struct Keks {
     cluster: ClusterId,

@@ -17,6 +17,7 @@ use conclave_core::{
 };
 use conclave_crypto::CryptoError;
 use conclave_env::HsmError;
+use conclave_keystore::KeystoreError;
 use conclave_server::{LoginProblem, PageTokenError, Pending, ServiceError, ShareProblem};
 use std::iter::successors;
 
@@ -89,7 +90,7 @@ pub(crate) fn all() -> Vec<ServiceError> {
 /// The sample that follows `it`. Errors that services only pass on have functions of their own.
 #[expect(clippy::too_many_lines, reason = "one arm for each reason")]
 fn after(it: &ServiceError) -> Option<ServiceError> {
-    use ServiceError as It;
+    use {KeystoreError as Keys, ServiceError as It};
     let (key, version) = (key().to_string(), VERSION.0);
     let why = "no leader is known".to_owned();
     let data_key = DataKeyId([0x8f; 16]);
@@ -112,22 +113,28 @@ fn after(it: &ServiceError) -> Option<ServiceError> {
         It::Login(_) => It::NoCredential,
         It::NoCredential => It::NoProof("the signature is wrong"),
         It::NoProof(_) => It::BodyTooLong { bytes_max: 65_536 },
-        It::BodyTooLong { .. } => It::Ciphertext(CryptoError::DoesNotOpen),
-        It::Ciphertext(_) => It::MacInvalid { key, version },
-        It::MacInvalid { .. } => It::SignatureInvalid { key, version },
-        It::SignatureInvalid { .. } => It::DoesNotOpen { key, version },
-        It::DoesNotOpen { .. } => It::PublicKeyInvalid(CryptoError::PublicKey),
-        It::PublicKeyInvalid(_) => It::KeyMismatch { actual: key },
+        It::BodyTooLong { .. } => It::Keystore(Keys::Ciphertext(CryptoError::DoesNotOpen)),
+        It::Keystore(Keys::Ciphertext(_)) => It::Keystore(Keys::MacInvalid { key, version }),
+        It::Keystore(Keys::MacInvalid { .. }) => {
+            It::Keystore(Keys::SignatureInvalid { key, version })
+        }
+        It::Keystore(Keys::SignatureInvalid { .. }) => {
+            It::Keystore(Keys::DoesNotOpen { key, version })
+        }
+        It::Keystore(Keys::DoesNotOpen { .. }) => {
+            It::Keystore(Keys::PublicKeyInvalid(CryptoError::PublicKey))
+        }
+        It::Keystore(Keys::PublicKeyInvalid(_)) => It::KeyMismatch { actual: key },
         It::KeyMismatch { .. } => It::UnknownKeyId(conclave_core::KeyId([0x3c; 16])),
         It::UnknownKeyId(_) => It::NoKeyWithId(conclave_core::KeyId([0x3c; 16])),
-        It::NoKeyWithId(_) => It::WrappedKeyInvalid {
+        It::NoKeyWithId(_) => It::Keystore(Keys::WrappedKeyInvalid {
             algorithm: Algorithm::Aes256Gcm.as_str(),
             takes: "32 bytes",
-        },
-        It::WrappedKeyInvalid { .. } => It::UnknownDataKey(data_key),
+        }),
+        It::Keystore(Keys::WrappedKeyInvalid { .. }) => It::UnknownDataKey(data_key),
         It::UnknownDataKey(_) => It::ContextMismatch(data_key),
-        It::ContextMismatch(_) => It::Tampered { key, version },
-        It::Tampered { .. } => It::Sealed {
+        It::ContextMismatch(_) => It::Keystore(Keys::Tampered { key, version }),
+        It::Keystore(Keys::Tampered { .. }) => It::Sealed {
             node: NODE,
             reason: "start".to_owned(),
         },
@@ -140,11 +147,11 @@ fn after(it: &ServiceError) -> Option<ServiceError> {
             node: NODE,
             why: "the node is a tiebreaker",
         },
-        It::Keyless { .. } => It::AuditKeyRetired,
-        It::AuditKeyRetired => It::NotLeading(NODE),
-        It::NotLeading(_) => It::KekMissing(conclave_core::KekNumber(2)),
-        It::KekMissing(_) => It::HsmKekMissing,
-        It::HsmKekMissing => It::NoCustody,
+        It::Keyless { .. } => It::Keystore(Keys::AuditKeyRetired),
+        It::Keystore(Keys::AuditKeyRetired) => It::NotLeading(NODE),
+        It::NotLeading(_) => It::Keystore(Keys::KekMissing(conclave_core::KekNumber(2))),
+        It::Keystore(Keys::KekMissing(_)) => It::Keystore(Keys::HsmKekMissing),
+        It::Keystore(Keys::HsmKekMissing) => It::NoCustody,
         It::NoCustody => It::NoQuorum { why },
         It::NoQuorum { .. } => It::Unknown { why },
         It::Unknown { .. } => It::Storage {
@@ -161,25 +168,27 @@ fn after(it: &ServiceError) -> Option<ServiceError> {
         It::Overloaded { .. } => It::DiskShareUsed {
             tenant: "keyring payments".to_owned(),
         },
-        It::DiskShareUsed { .. } => It::KeyNotMade(CryptoError::Library {
+        It::DiskShareUsed { .. } => It::Keystore(Keys::KeyNotMade(CryptoError::Library {
             operation: "draw an RSA key",
-        }),
-        It::KeyNotMade(_) => It::Contended,
-        It::Contended => It::NotOffered {
+        })),
+        It::Keystore(Keys::KeyNotMade(_)) => It::Contended,
+        It::Contended => It::Keystore(Keys::NotOffered {
             hsm: "SoftHSM, token conclave-2".to_owned(),
             algorithm: Algorithm::Ed25519.as_str(),
-        },
-        It::NotOffered { .. } => It::MethodNotOffered {
+        }),
+        It::Keystore(Keys::NotOffered { .. }) => It::Keystore(Keys::MethodNotOffered {
             hsm: "SoftHSM, token conclave-2".to_owned(),
             method: "rsa3072",
             instead: "it has rsa3072-sha1".to_owned(),
-        },
-        It::MethodNotOffered { hsm, .. } => It::LabelNotOffered { hsm: hsm.clone() },
-        It::LabelNotOffered { hsm } => It::NotImported {
+        }),
+        It::Keystore(Keys::MethodNotOffered { hsm, .. }) => {
+            It::Keystore(Keys::LabelNotOffered { hsm: hsm.clone() })
+        }
+        It::Keystore(Keys::LabelNotOffered { hsm }) => It::Keystore(Keys::NotImported {
             hsm: hsm.clone(),
             algorithm: Algorithm::Ed25519.as_str(),
-        },
-        It::NotImported { .. } => It::NotApproved(Algorithm::X25519.as_str()),
+        }),
+        It::Keystore(Keys::NotImported { .. }) => It::NotApproved(Algorithm::X25519.as_str()),
         It::NotApproved(_) => It::NotDestroyed(format!("key {key}")),
         It::NotDestroyed(_) => It::LevelNotSupported {
             level: Level::FIRST.next(),
@@ -217,6 +226,14 @@ fn after(it: &ServiceError) -> Option<ServiceError> {
         | It::Unapproved(_)
         | It::Denied(_)
         | It::Refused(_)
+        | It::Keystore(
+            Keys::Invalid { .. }
+            | Keys::Refused(_)
+            | Keys::Hsm(_)
+            | Keys::TooLate(_)
+            | Keys::NotRebuilt { .. }
+            | Keys::Outdated,
+        )
         | It::Share(_) => {
             return None;
         }

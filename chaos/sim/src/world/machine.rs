@@ -13,6 +13,7 @@ use crate::plan::{Plan, Stream, rng};
 use conclave_core::{ClusterId, Level, LogIndex, NodeId, Table, TimeMs};
 use conclave_env::{Env, RemoteIdentity};
 use conclave_hsm::SoftwareHsm;
+use conclave_keystore::Keystore;
 use conclave_mem::{MemClock, MemEntropy, MemStorage};
 use conclave_raft::inspect::STATE_DATABASE;
 use conclave_raft::{Replica, Role};
@@ -218,9 +219,10 @@ impl Machine {
             entropy: Arc::new(MemEntropy::new(entropy)),
             network: Arc::new(SimNetwork::new(identity, self.wires.clone())),
             storage: Arc::new(self.disk.clone()),
-            hsm: self.hsm.clone(),
+            hsm: self.hsm.clone().into(),
             archive: None,
         };
+        let keystore = Keystore::new(self.hsm.clone(), env.entropy.clone());
         let level = match self.upgraded_at {
             None => Level::NEWEST,
             Some(at) if elapsed() < at => self.old_level,
@@ -237,7 +239,7 @@ impl Machine {
                 .expect("the machine is in use")
         };
         self.wires.certify(host(self.id), config.cluster);
-        let started = Node::start(env, config).await;
+        let started = Node::start(env, keystore, config).await;
         started.map_err(|error| error.to_string())
     }
 

@@ -12,9 +12,11 @@ mod turns;
 
 pub use caller::Caller;
 pub(crate) use caller::{Optimistic, Party, Slot, Terms};
+pub(crate) use conclave_env::Turn;
+pub(crate) use conclave_env::waiting::{Asker, Turns};
 pub(crate) use disk::{DiskShares, Tenant};
 pub(crate) use pool::{Pool, Portion};
 pub(crate) use rate::Rate;
 pub(crate) use readers::LogReaders;
 use traceparent::TraceParent;
-pub(crate) use turns::{Asker, Turn, Turns, give_way};
+pub(crate) use turns::give_way;

@@ -1,51 +1,9 @@
-//! Turns at limited resources of a node: its cores, the HSM, the log. [`conclave_env::Turns`] says how principals share
-//! them.
+//! Keeps large requests from holding up the other tasks of a node.
 
-use crate::error::ServiceError;
 use crate::limits::BYTES_IN_PASSING;
 use conclave_core::PrincipalName;
-pub(crate) use conclave_env::Turn;
 use std::sync::Arc;
 use tokio::task::{JoinSet, yield_now};
-use tokio::time::{Instant, timeout_at};
-
-/// Who waits for a turn, and until when.
-#[derive(Clone, Debug)]
-pub(crate) struct Asker {
-    /// `None`: the node itself.
-    pub(crate) principal: Option<PrincipalName>,
-    pub(crate) deadline: Instant,
-}
-
-/// The places at one resource.
-#[derive(Debug)]
-pub(crate) struct Turns {
-    /// The error text for a caller whose turn comes too late.
-    why: &'static str,
-    places: conclave_env::Turns<Option<PrincipalName>>,
-}
-
-impl Turns {
-    /// `each` is the number of places for one principal, and `all` the number for all principals together.
-    pub(crate) fn new(why: &'static str, each: usize, all: Option<usize>) -> Self {
-        let places = conclave_env::Turns::new(each, all);
-        Self { why, places }
-    }
-
-    /// The number of places for one principal.
-    pub(crate) fn each(&self) -> usize {
-        self.places.each()
-    }
-
-    /// Waits until `places` places are free. If `places` is above the principal's limit, waits for the whole limit.
-    pub(crate) async fn take(&self, asker: &Asker, places: usize) -> Result<Turn, ServiceError> {
-        let turn = self.places.take(asker.principal.clone(), places);
-        let turn = timeout_at(asker.deadline, turn).await;
-        turn.map_err(|_| ServiceError::Deadline {
-            why: self.why.to_owned(),
-        })
-    }
-}
 
 /// Waits until the node may read `bytes` of a request. If hundreds of requests come at once, the node reads only a few of
 /// them before it runs its other tasks.
@@ -70,8 +28,10 @@ pub(crate) async fn give_way(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::callers::{Asker, Turns};
     use std::sync::atomic::{AtomicUsize, Ordering};
     use std::time::Duration;
+    use tokio::time::{Instant, timeout_at};
 
     /// The test has only one thread, on which everybody else waits while requests are read.
     #[tokio::test]

@@ -4,11 +4,12 @@ use super::members::{FileMember, check_members};
 use super::{
     Archive, Console, Hsm, JoinFile, Keys, Kmip, Log, Pkcs11, Port, Raft, Tls, TlsKey, Traces, Web,
 };
-use crate::limits::{HSM_KEYS_MIN, HSM_SESSIONS_MAX, LOADED_VERSIONS_MAX};
+use crate::limits::{HSM_KEYS_MIN, HSM_SESSIONS_MAX};
 use conclave_core::limits::{LONG_TOKEN_MAX_MS, VOTERS_MAX};
 use conclave_core::members::{Member, is_address};
 use conclave_core::{ClusterId, NodeId, PrincipalName};
 use conclave_input::locate;
+use conclave_keystore::limits::LOADED_VERSIONS_MAX;
 use conclave_tls::{Proxies, server_name};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};

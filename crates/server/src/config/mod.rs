@@ -9,15 +9,14 @@ mod portable;
 mod tests;
 mod web;
 
-pub use join_file::JoinFile;
-pub use managed::{ManagedFiles, save_addresses};
-
 use conclave_core::members::Member;
 use conclave_core::{ClusterId, Level, NodeId, PrincipalName};
 use conclave_env::network;
 use conclave_input::{Input, InputError, Kind, locate, toml_error};
 use conclave_tls::Proxies;
 use file::File;
+pub use join_file::JoinFile;
+pub use managed::{ManagedFiles, save_addresses};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -281,7 +280,7 @@ impl Pkcs11 {
     }
 
     fn keys_max() -> usize {
-        crate::limits::LOADED_VERSIONS_MAX
+        conclave_keystore::limits::LOADED_VERSIONS_MAX
     }
 }
 

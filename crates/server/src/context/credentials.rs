@@ -3,9 +3,9 @@
 use super::NodeContext;
 use crate::callers::Party;
 use crate::error::ServiceError;
-use crate::material::Unsealed;
 use conclave_core::{CredentialId, Custody, PrincipalName, State};
-use conclave_crypto::credential::{ServiceKey, credential_id};
+use conclave_crypto::credential::credential_id;
+use conclave_keystore::{CredentialVerifier, Unsealed};
 
 impl NodeContext {
     /// Verifies a bearer's credential. It may be revoked.
@@ -18,7 +18,7 @@ impl NodeContext {
     pub(crate) fn prove(
         &self,
         (shown, source): (&str, &str),
-        verify: impl Fn(&ServiceKey) -> Option<(PrincipalName, CredentialId)>,
+        verify: impl Fn(&CredentialVerifier) -> Option<(PrincipalName, CredentialId)>,
     ) -> Result<Option<Party>, ServiceError> {
         let unsealed = self.unsealed()?;
         let Some(id) = credential_id(shown) else {

@@ -5,17 +5,16 @@ use super::{SubmittedShare, check_share};
 use crate::callers::Caller;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
-use crate::material::{Attempt, keep_from_swap};
 use conclave_core::{AttemptId, Change, Custody, CustodyEvent, PrincipalName};
-use parking_lot::Mutex;
+use conclave_keystore::{Attempt, Quorum, ShareSlot, keep_from_swap};
 
 /// Checks and records a share for the step that has this digest. Returns all shares when it is the last one that is needed.
 pub(super) async fn count_share(
     context: &NodeContext,
     (caller, submitted): (&Caller, SubmittedShare),
     custody: &Custody,
-    (slot, digest): (&Mutex<Option<Attempt>>, &[u8]),
-) -> Result<Option<Attempt>, ServiceError> {
+    (slot, digest): (&ShareSlot, &[u8]),
+) -> Result<Option<Quorum>, ServiceError> {
     let named = PrincipalName::new(&submitted.custodian).ok();
     let share = match check_share(
         context.config.cluster,
@@ -34,7 +33,6 @@ pub(super) async fn count_share(
     let (set, id) = (custody.set, AttemptId(custody.set.0));
     let event = CustodyEvent::ShareAccepted { set, attempt: id };
     context.write(caller, Change::Custody(event)).await?;
-    let mut attempt = Attempt::new(id, set);
-    attempt.approves = digest.to_vec();
-    Ok(attempt.count(slot, custody.threshold, &caller.principal, share))
+    let attempt = Attempt::new(id, set, digest);
+    Ok(slot.count(attempt, custody.threshold, &caller.principal, share))
 }

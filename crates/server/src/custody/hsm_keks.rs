@@ -3,13 +3,13 @@
 
 use super::SubmittedShare;
 use super::counting::count_share;
-use super::keeper::{clear_hsm, next_request, prepare_share, rebuild};
+use super::keeper::{clear_hsm, next_request, prepare_share};
 use crate::callers::Caller;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
-use crate::material::{Attempt, Unsealed, give_hsm_keks, keep_from_swap, own_hsm_kek};
 use conclave_core::custody::{HsmKekEvent, HsmKekStep};
 use conclave_core::{Change, Custody, CustodyEvent, Feature, Later, Refusal, State};
+use conclave_keystore::{KeystoreError, Quorum, Unsealed, exits};
 use std::collections::BTreeMap;
 
 /// The step that a share with this digest is for. `None` if it is for something else.
@@ -45,10 +45,11 @@ pub(crate) async fn approve_hsm_kek_step(
     // A client repeats a call that the HSM has failed, and the share would then begin another attempt.
     context.env.hsm.ping().await?;
     if matches!(step, HsmKekStep::Take(_)) && !context.env.hsm.keeps_keys() {
-        return Err(ServiceError::NotOffered {
+        return Err(KeystoreError::NotOffered {
             hsm: context.env.hsm.description(),
             algorithm: "keys of protection HSM",
-        });
+        }
+        .into());
     }
     let digest = step.digest((cluster, custody.set));
     let step_to_approve = (&context.seal.for_hsm_keks, &digest[..]);
@@ -79,17 +80,14 @@ async fn carry_out(
     context: &NodeContext,
     (unsealed, custody): (&Unsealed, &Custody),
     step: HsmKekStep,
-    shares: Attempt,
+    shares: Quorum,
 ) -> Result<HsmKekEvent, ServiceError> {
-    let root_key = rebuild(context, custody, &shares)?;
-    keep_from_swap(root_key.expose());
-    let own = own_hsm_kek(context.config.cluster, custody, &root_key)?;
-    drop((shares, root_key));
+    let own = shares
+        .rebuild(context.config.cluster, custody)?
+        .own_kek(custody)?;
+    drop(shares);
     let read = |state: &State| state.custodians().hsm_keks().clone();
-    let (keks, entropy) = (
-        context.replica.get()?.with_state(read),
-        &*context.env.entropy,
-    );
+    let keks = context.replica.get()?.with_state(read);
     let mut event = HsmKekEvent {
         step,
         own: unsealed.learn_hsm_receiver(&own)?,
@@ -99,14 +97,14 @@ async fn carry_out(
     };
     match step {
         HsmKekStep::Give(receiver) => {
-            event.given = Some(give_hsm_keks(entropy, (&own, &keks), receiver)?);
+            event.given = Some(exits::give_hsm_keks(&own, &keks, receiver)?);
         }
         HsmKekStep::Take(giver) => {
-            let taking = unsealed.take_hsm_keks((entropy, custody), (&own, &keks), giver);
+            let taking = unsealed.take_hsm_keks(custody, &own, &keks, giver);
             event.taken = taking.await?;
         }
         HsmKekStep::Load => {}
     }
-    unsealed.load_hsm_keks((&own, &keks)).await?;
+    unsealed.load_hsm_keks(&own, &keks).await?;
     Ok(event)
 }

@@ -6,17 +6,14 @@ use crate::callers::Caller;
 use crate::context::NodeContext;
 use crate::error::{ServiceError, ShareProblem};
 use crate::limits::{HSM_CHECK_INTERVAL, HSM_REFUSALS_MAX};
-use crate::material::{
-    Attempt, Closings, Keks, Unsealed, check_value, keep_from_swap, own_hsm_kek,
-};
+use crate::seal::Closings;
 use conclave_core::rules::Why;
 use conclave_core::{
     Act, AttemptId, Change, Custody, CustodyEvent, Forbidden, PrincipalName, Refusal, SetId,
     Standing, Target,
 };
-use conclave_crypto::hsm_kek::HsmKek;
-use conclave_crypto::{RootKey, ShareSet, mac, share};
 use conclave_env::HsmError;
+use conclave_keystore::{Attempt, Keks, KeystoreError, OwnKek, Quorum, Unsealed, keep_from_swap};
 use conclave_raft::Replica;
 use std::time::Duration;
 use tokio::sync::MutexGuard;
@@ -49,8 +46,9 @@ pub(crate) async fn submit(
     let name = &caller.principal;
     let checked = check_share(context.config.cluster, &custody, name, submitted);
     let checked = checked.and_then(|share| {
-        let counted = |it: &Attempt| it.is_current(custody.set) && it.shares.contains_key(name);
-        let is_counted = context.seal.attempt.lock().as_ref().is_some_and(counted);
+        let counted =
+            |attempt: Attempt| attempt.is_current(custody.set) && attempt.custodians.contains(name);
+        let is_counted = context.seal.attempt.under_way().is_some_and(counted);
         if is_counted {
             return Err(ShareProblem::Repeated {
                 custodian: name.to_string(),
@@ -72,9 +70,12 @@ pub(crate) async fn submit(
     };
     context.write(caller, Change::Custody(event)).await?;
     keep_from_swap(share.expose());
-    let attempt = Attempt::new(attempt, custody.set);
-    match attempt.count(&context.seal.attempt, custody.threshold, name, share) {
-        Some(complete) => unseal(context, caller, &custody, complete, closings).await,
+    let (begun, slot) = (
+        Attempt::new(attempt, custody.set, &[]),
+        &context.seal.attempt,
+    );
+    match slot.count(begun, custody.threshold, name, share) {
+        Some(shares) => unseal(context, caller, &custody, attempt, shares, closings).await,
         None => Ok(()),
     }
 }
@@ -140,8 +141,8 @@ pub(super) fn check_caller(
 
 /// The id of the attempt under way, or a new id.
 fn attempt_for(context: &NodeContext, set: SetId) -> AttemptId {
-    let slot = context.seal.attempt.lock();
-    let current = slot.as_ref().filter(|attempt| attempt.is_current(set));
+    let under_way = context.seal.attempt.under_way();
+    let current = under_way.filter(|attempt| attempt.is_current(set));
     current.map_or_else(
         || AttemptId(context.env.entropy.draw()),
         |attempt| attempt.id,
@@ -153,33 +154,32 @@ async fn unseal(
     context: &NodeContext,
     caller: &Caller,
     custody: &Custody,
-    attempt: Attempt,
+    attempt: AttemptId,
+    shares: Quorum,
     closings: Closings,
 ) -> Result<(), ServiceError> {
-    let attempt_id = attempt.id;
-    let root_key = rebuild(context, custody, &attempt)?;
-    keep_from_swap(root_key.expose());
-    drop(attempt);
+    let cluster = context.config.cluster;
+    let root = shares.rebuild(cluster, custody)?;
+    drop(shares);
     let event = CustodyEvent::Unsealed {
         set: custody.set,
-        attempt: attempt_id,
+        attempt,
     };
     let next = next_request(context, caller);
     let recorded = context.write(&next, Change::Custody(event)).await;
     // The audit log already has the share.
     recorded.map_err(ServiceError::after_commit)?;
-    let cluster = context.config.cluster;
     let keks = match leave_old_root(context, custody).await {
-        Ok(()) => Keks::import(&context.env, cluster, custody, &root_key).await,
+        Ok(()) => root.import_keks(custody).await,
         Err(error) => Err(error.into()),
     };
-    let own = own_hsm_kek(cluster, custody, &root_key).ok();
-    drop(root_key);
+    let own = root.own_kek(custody).ok();
+    drop(root);
     let opened = match keks {
-        Ok(keks) => Unsealed::open(&context.env, cluster, custody, keks).await,
+        Ok(keks) => Unsealed::open(&context.keystore, cluster, custody, keks).await,
         Err(error) => Err(error),
     };
-    match opened {
+    match opened.map_err(ServiceError::from) {
         Ok(unsealed) => {
             add_hsm_keks(context, &unsealed, own).await;
             open(context, unsealed, closings).await?;
@@ -202,14 +202,14 @@ async fn unseal(
 }
 
 /// Brings the KEKs of other sites into the HSM. Without them, the node still serves all other keys.
-pub(super) async fn add_hsm_keks(context: &NodeContext, unsealed: &Unsealed, own: Option<HsmKek>) {
+pub(super) async fn add_hsm_keks(context: &NodeContext, unsealed: &Unsealed, own: Option<OwnKek>) {
     let (Some(own), Some(replica)) = (own, context.replica.any()) else {
         return;
     };
     let keks = replica.with_state(|state| state.custodians().hsm_keks().clone());
     let adding = async {
         unsealed.learn_hsm_receiver(&own)?;
-        unsealed.load_hsm_keks((&own, &keks)).await
+        unsealed.load_hsm_keks(&own, &keks).await
     };
     if let Err(error) = adding.await {
         tracing::warn!(%error, "this node lacks the HSM KEK of another site: see `conclave region hsm status`");
@@ -236,30 +236,6 @@ pub(super) fn next_request(context: &NodeContext, caller: &Caller) -> Caller {
     let mut next = caller.with_request(conclave_core::RequestId(context.env.entropy.draw()));
     next.deadline = next.deadline.max(Instant::now() + SEAL_RECORD_MAX);
     next
-}
-
-pub(super) fn share_set(custody: &Custody) -> ShareSet {
-    ShareSet {
-        set_id: custody.set,
-        generation: custody.generation,
-        threshold: custody.threshold,
-        count: u8::try_from(custody.custodians.len()).unwrap_or(u8::MAX),
-    }
-}
-
-pub(super) fn rebuild(
-    context: &NodeContext,
-    custody: &Custody,
-    attempt: &Attempt,
-) -> Result<RootKey, ServiceError> {
-    let set = share_set(custody);
-    let shares: Vec<_> = attempt.shares.values().collect();
-    let broken = |detail: String| ServiceError::Share(ShareProblem::NotRebuilt { detail });
-    let root_key = share::combine(&shares, &set).map_err(|e| broken(e.to_string()))?;
-    let right = check_value(&root_key, context.config.cluster, custody);
-    mac::compare(&right, &custody.check_value)
-        .map_err(|_| broken("the check value is different".to_owned()))?;
-    Ok(root_key)
 }
 
 /// Unseals the node, unless it was sealed since `closings`: an unseal that began earlier must not undo a seal.
@@ -310,7 +286,7 @@ pub(crate) async fn resume_from_token(
     }
     let deadline = Instant::now() + SEAL_RECORD_MAX;
     context.check_state(&replica, deadline).await?;
-    let found = Keks::find(&context.env, context.config.cluster, &custody).await?;
+    let found = Keks::find(&context.keystore, context.config.cluster, &custody).await?;
     let Some(keks) = found else {
         return Ok(false);
     };
@@ -318,16 +294,16 @@ pub(crate) async fn resume_from_token(
         .write_as_node(Change::Custody(CustodyEvent::Resumed), deadline)
         .await?;
     let cluster = context.config.cluster;
-    let mut opened = Unsealed::open(&context.env, cluster, &custody, keks).await;
+    let mut opened = Unsealed::open(&context.keystore, cluster, &custody, keks).await;
     // A device that has just come back may fail once more, and some use the same error for that as for a wrong key.
     for _ in 1..HSM_REFUSALS_MAX {
-        if let Err(ServiceError::Hsm(HsmError::Refused { .. })) = opened {
+        if let Err(KeystoreError::Hsm(HsmError::Refused { .. })) = opened {
             sleep(HSM_CHECK_INTERVAL).await;
-            opened = Unsealed::open(&context.env, cluster, &custody, keks).await;
+            opened = Unsealed::open(&context.keystore, cluster, &custody, keks).await;
         }
     }
     let unsealed = match opened {
-        Err(ServiceError::Tampered { .. } | ServiceError::Hsm(HsmError::Refused { .. })) => {
+        Err(KeystoreError::Tampered { .. } | KeystoreError::Hsm(HsmError::Refused { .. })) => {
             seal_by_itself(context, FOREIGN_KEKS.to_owned()).await;
             return Ok(false);
         }
@@ -351,7 +327,7 @@ pub(crate) async fn cancel(
 ) -> Result<(), ServiceError> {
     check_caller(&context.replica.get()?, caller, Act::Seal)?;
     let _turn = context.seal.turn.lock().await;
-    let under_way = context.seal.attempt.lock().as_ref().map(|it| it.id);
+    let under_way = context.seal.attempt.under_way().map(|attempt| attempt.id);
     let is_it = |id: AttemptId| id.as_bytes().as_slice() == attempt;
     if !attempt.is_empty() && !under_way.is_some_and(is_it) {
         return Err(ServiceError::invalid(
@@ -360,7 +336,7 @@ pub(crate) async fn cancel(
         ));
     }
     // Before the record is committed: if the answer of the commit is lost, the cancelled shares must not count any more.
-    *context.seal.attempt.lock() = None;
+    context.seal.attempt.clear();
     let event = CustodyEvent::Cancelled {
         attempt: under_way.unwrap_or_default(),
     };

@@ -7,7 +7,6 @@ mod handover;
 mod hsm_keks;
 mod keeper;
 mod order;
-mod rehearsal;
 mod share_check;
 mod signatures;
 
@@ -19,6 +18,5 @@ pub(crate) use keeper::{
     cancel, clear_late, close, is_ordered, is_sealed_on_purpose, resume_from_token, seal,
     seal_by_itself, submit, suspend,
 };
-pub use rehearsal::Rehearsal;
 pub(crate) use share_check::{SubmittedShare, check_share};
 pub(crate) use signatures::{is_for_signatures, require_signatures};

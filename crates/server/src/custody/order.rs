@@ -3,7 +3,7 @@
 
 use crate::context::NodeContext;
 use crate::error::ServiceError;
-use crate::material::Closings;
+use crate::seal::Closings;
 use conclave_raft::Replica;
 use std::sync::Arc;
 use tokio::sync::Mutex;

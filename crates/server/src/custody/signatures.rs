@@ -2,39 +2,33 @@
 
 use super::SubmittedShare;
 use super::counting::count_share;
-use super::keeper::{prepare_share, rebuild, share_set};
+use super::keeper::prepare_share;
 use crate::callers::Caller;
 use crate::context::NodeContext;
-use crate::error::{ServiceError, ShareProblem};
-use crate::material::{anchor, check_anchor, keep_from_swap};
-use conclave_core::custody::{RequireSignatures, Signers, require_signatures_digest};
+use crate::error::ServiceError;
+use conclave_core::custody::require_signatures_digest;
 use conclave_core::refusal::HandoverRefusal;
 use conclave_core::{Change, Custody, Feature, Refusal, State, sha256};
-use conclave_crypto::custodian::CustodianKey;
-use conclave_crypto::{RootKey, Share, approval, share};
+use conclave_crypto::approval;
 use std::collections::BTreeSet;
 
-pub(super) fn key_ids(shares: &[Share]) -> Vec<[u8; 32]> {
-    shares.iter().map(|it| CustodianKey::of(it).id()).collect()
-}
-
-/// The custody from which a handover begins. It inherits the links that the present custodians have signed or inherited, and no others.
-pub(super) fn with_inherited_links(
+/// The digests of the links that the present custodians have signed or inherited. The next custodians inherit these, and no others.
+pub(super) fn inherited_links(
     context: &NodeContext,
     now: &Custody,
-    root_key: &RootKey,
-) -> Result<Custody, ServiceError> {
-    let (cluster, mut custody) = (context.config.cluster, now.clone());
-    check_anchor(cluster, root_key, now)?;
-    if let Some(signers) = &mut custody.later.signers {
-        signers.inherited = context.replica.get()?.with_state(|state| {
-            let signed = state.regions().linked().filter(|(decision, signatures)| {
-                now.has_decided((cluster, approval::verify), decision, signatures)
-            });
-            signed.map(|(it, _)| sha256(it.as_bytes())).collect()
-        });
+) -> Result<BTreeSet<[u8; 32]>, ServiceError> {
+    if now.signers().is_none() {
+        return Ok(BTreeSet::new());
     }
-    Ok(custody)
+    let cluster = context.config.cluster;
+    Ok(context.replica.get()?.with_state(|state| {
+        let signed = state.regions().linked().filter(|(decision, signatures)| {
+            now.has_decided((cluster, approval::verify), decision, signatures)
+        });
+        signed
+            .map(|(decision, _)| sha256(decision.as_bytes()))
+            .collect()
+    }))
 }
 
 /// Whether a share with this digest is for requiring signatures, and not for a handover.
@@ -55,7 +49,7 @@ pub(crate) async fn require_signatures(
         context.config.cluster,
     );
     let _turn = context.seal.turn.lock().await;
-    let (mut custody, inherited) = replica.with_state(|state| {
+    let (custody, inherited) = replica.with_state(|state| {
         state.require(Feature::CustodianSignatures)?;
         let custody = state.custodians().check_requiring_signatures()?.clone();
         let approved = proposal(context, state).filter(|it| it.0 == digest);
@@ -64,31 +58,12 @@ pub(crate) async fn require_signatures(
     if custody.signers().is_some() {
         return Ok(());
     }
-    let (set, step_to_approve) = (custody.set, (&context.seal.approvals, digest));
+    let step_to_approve = (&context.seal.approvals, digest);
     let counted = count_share(context, (caller, submitted), &custody, step_to_approve).await?;
     let Some(complete) = counted else {
         return Ok(());
     };
-    let root_key = rebuild(context, &custody, &complete)?;
-    keep_from_swap(root_key.expose());
-    let given: Vec<_> = complete.shares.values().collect();
-    let all = share::complete(&given, &share_set(&custody));
-    let keys = key_ids(&all.map_err(|it| ShareProblem::NotRebuilt {
-        detail: it.to_string(),
-    })?);
-    drop(complete);
-    custody.later.signers = Some(Signers {
-        keys,
-        inherited,
-        ..Signers::default()
-    });
-    anchor(cluster, &root_key, &mut custody)?;
-    drop(root_key);
-    let new = RequireSignatures {
-        set,
-        signers: custody.signers().cloned().unwrap_or_default(),
-        integrity_tag: custody.wrapped.integrity_key.tag,
-    };
+    let new = complete.require_signatures(cluster, custody, inherited)?;
     let committed = async {
         match context
             .write_as_node(Change::RequireSignatures(new.into()), caller.deadline)

@@ -4,6 +4,7 @@ use super::ServiceError;
 use conclave_core::Reason;
 use conclave_core::refusal::{CloudRefusal, LoginRefusal, MemberRefusal, RegionRefusal};
 use conclave_core::{DataKeyRefusal, Denial, Forbidden, KeyState, Refusal, UseRefusal};
+use conclave_keystore::KeystoreError;
 use conclave_proto::ERROR_DOMAIN;
 use std::collections::HashMap;
 use tonic::{Code, Status};
@@ -35,11 +36,16 @@ impl ServiceError {
         self.row().2
     }
 
+    /// Like [`Self::use_refusal`], for an error that is not converted yet.
+    pub(crate) fn use_refusal_of(error: &KeystoreError) -> Option<UseRefusal> {
+        keystore_row(error).2
+    }
+
     #[rustfmt::skip]
-    #[expect(clippy::match_same_arms, clippy::too_many_lines, reason = "one short row for each error")]
+    #[expect(clippy::match_same_arms, reason = "one short row for each error")]
     fn row(&self) -> (Code, Reason, Option<UseRefusal>) {
         use Code::{
-            Aborted, DataLoss, DeadlineExceeded, FailedPrecondition, InvalidArgument, NotFound, OutOfRange,
+            Aborted, DeadlineExceeded, FailedPrecondition, InvalidArgument, NotFound, OutOfRange,
             PermissionDenied, ResourceExhausted, Unauthenticated, Unavailable,
         };
         use UseRefusal as Use;
@@ -48,6 +54,7 @@ impl ServiceError {
             Self::Refused(it @ Refusal::KeyringFull { .. }) => (refusal_code(it), it.reason(), Some(Use::LimitReached)),
             Self::Refused(it) => (refusal_code(it), it.reason(), None),
             Self::Relayed(it) => (it.code, it.reason, None),
+            Self::Keystore(error) => keystore_row(error),
             Self::Share(it) => (it.code(), it.reason(), None),
             Self::Login(it) => (it.row().0, it.row().1, None),
 
@@ -59,23 +66,14 @@ impl ServiceError {
             Self::Ended(_)                 => (Unauthenticated,    Reason::AuthenticationEnded,   None),
             Self::NoCredential             => (Unauthenticated,    Reason::CredentialInvalid,     None),
             Self::NoProof(_)               => (Unauthenticated,    Reason::CredentialInvalid,     None),
-            Self::Ciphertext(_)            => (InvalidArgument,    Reason::CiphertextInvalid,     Some(Use::CiphertextInvalid)),
-            Self::DoesNotOpen { .. }       => (InvalidArgument,    Reason::CiphertextInvalid,     Some(Use::CiphertextInvalid)),
-            Self::PublicKeyInvalid(_)      => (InvalidArgument,    Reason::PublicKeyInvalid,      Some(Use::PublicKeyInvalid)),
-            Self::MacInvalid { .. }        => (InvalidArgument,    Reason::MacInvalid,            Some(Use::MacInvalid)),
-            Self::SignatureInvalid { .. }  => (InvalidArgument,    Reason::SignatureInvalid,      Some(Use::SignatureInvalid)),
             Self::KeyMismatch { .. }       => (InvalidArgument,    Reason::KeyMismatch,           Some(Use::KeyMismatch)),
             Self::UnknownKeyId(_)          => (NotFound,           Reason::KeyNotFound,           Some(Use::KeyNotFound)),
             Self::NoKeyWithId(_)           => (NotFound,           Reason::KeyNotFound,           None),
             Self::UnknownDataKey(_)        => (NotFound,           Reason::DataKeyNotFound,       None),
-            Self::WrappedKeyInvalid { .. } => (InvalidArgument,    Reason::WrappedKeyInvalid,     None),
             Self::ContextMismatch(_)       => (InvalidArgument,    Reason::ContextMismatch,       Some(Use::ContextMismatch)),
-            Self::Tampered { .. }          => (DataLoss,           Reason::MaterialTampered,      Some(Use::MaterialTampered)),
             Self::Sealed { .. }            => (Unavailable,        Reason::NodeSealed,            None),
             Self::Keyless { .. }           => (Unavailable,        Reason::NodeSealed,            None),
-            Self::AuditKeyRetired          => (Unavailable,        Reason::NodeSealed,            None),
             Self::NotLeading(_)            => (FailedPrecondition, Reason::MemberState,           None),
-            Self::KekMissing(_)            => (Unavailable,        Reason::KekMissing,            None),
             Self::NotSealed { .. }         => (FailedPrecondition, Reason::NodeUnsealed,          None),
             Self::StateDiffers { .. }      => (Unavailable,        Reason::StateDiffers,          None),
             Self::NoCustody                => (FailedPrecondition, Reason::CustodyNotInitialized, None),
@@ -83,17 +81,11 @@ impl ServiceError {
             Self::Unknown { .. }           => (Unavailable,        Reason::OutcomeUnknown,        None),
             Self::Storage { .. }           => (Unavailable,        Reason::StorageFailed,         None),
             Self::Archive { .. }           => (Unavailable,        Reason::ArchiveFailed,         None),
-            Self::HsmKekMissing            => (Unavailable,        Reason::HsmFailed,             None),
             Self::Hsm(_)                   => (Unavailable,        Reason::HsmFailed,             None),
             Self::Deadline { .. }          => (DeadlineExceeded,   Reason::DeadlineExceeded,      None),
             Self::Overloaded { .. }        => (ResourceExhausted,  Reason::Overloaded,            None),
             Self::DiskShareUsed { .. }     => (ResourceExhausted,  Reason::Overloaded,            None),
-            Self::KeyNotMade(_)            => (Unavailable,        Reason::CryptoFailed,          None),
             Self::Contended                => (Aborted,            Reason::Contended,             None),
-            Self::NotOffered { .. }        => (FailedPrecondition, Reason::HsmNotOffered,         None),
-            Self::MethodNotOffered { .. }  => (FailedPrecondition, Reason::HsmNotOffered,         None),
-            Self::LabelNotOffered { .. }   => (FailedPrecondition, Reason::HsmNotOffered,         None),
-            Self::NotImported { .. }       => (FailedPrecondition, Reason::HsmNotOffered,         None),
             Self::NotApproved(_)           => (FailedPrecondition, Reason::AlgorithmNotApproved,  None),
             Self::NotDestroyed(_)          => (FailedPrecondition, Reason::NotDestroyed,          None),
             Self::LevelNotSupported { .. } => (FailedPrecondition, Reason::LevelNotSupported,     None),
@@ -110,6 +102,33 @@ impl ServiceError {
             Self::Stopping                 => (Unavailable,        Reason::NodeStopping,          None),
             Self::Outdated                 => (Unavailable,        Reason::NodeOutdated,          None),
         }
+    }
+}
+
+#[rustfmt::skip]
+#[expect(clippy::match_same_arms, reason = "one short row for each error")]
+fn keystore_row(error: &KeystoreError) -> (Code, Reason, Option<UseRefusal>) {
+    use Code::{DataLoss, FailedPrecondition, InvalidArgument, Unavailable};
+    use {KeystoreError as Keys, UseRefusal as Use};
+    match error {
+        Keys::Invalid { .. } | Keys::Refused(_) | Keys::Hsm(_) | Keys::TooLate(_) | Keys::NotRebuilt { .. } | Keys::Outdated => {
+            ServiceError::from(error.clone()).row()
+        }
+        Keys::Ciphertext(_)            => (InvalidArgument,    Reason::CiphertextInvalid,     Some(Use::CiphertextInvalid)),
+        Keys::MacInvalid { .. }        => (InvalidArgument,    Reason::MacInvalid,            Some(Use::MacInvalid)),
+        Keys::SignatureInvalid { .. }  => (InvalidArgument,    Reason::SignatureInvalid,      Some(Use::SignatureInvalid)),
+        Keys::DoesNotOpen { .. }       => (InvalidArgument,    Reason::CiphertextInvalid,     Some(Use::CiphertextInvalid)),
+        Keys::PublicKeyInvalid(_)      => (InvalidArgument,    Reason::PublicKeyInvalid,      Some(Use::PublicKeyInvalid)),
+        Keys::WrappedKeyInvalid { .. } => (InvalidArgument,    Reason::WrappedKeyInvalid,     None),
+        Keys::Tampered { .. }          => (DataLoss,           Reason::MaterialTampered,      Some(Use::MaterialTampered)),
+        Keys::KekMissing(_)            => (Unavailable,        Reason::KekMissing,            None),
+        Keys::HsmKekMissing            => (Unavailable,        Reason::HsmFailed,             None),
+        Keys::AuditKeyRetired          => (Unavailable,        Reason::NodeSealed,            None),
+        Keys::KeyNotMade(_)            => (Unavailable,        Reason::CryptoFailed,          None),
+        Keys::NotOffered { .. }        => (FailedPrecondition, Reason::HsmNotOffered,         None),
+        Keys::MethodNotOffered { .. }  => (FailedPrecondition, Reason::HsmNotOffered,         None),
+        Keys::LabelNotOffered { .. }   => (FailedPrecondition, Reason::HsmNotOffered,         None),
+        Keys::NotImported { .. }       => (FailedPrecondition, Reason::HsmNotOffered,         None),
     }
 }
 

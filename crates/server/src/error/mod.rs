@@ -9,11 +9,10 @@ mod share;
 
 use crate::time::timestamp;
 use conclave_core::access::Export;
-use conclave_core::{
-    DataKeyId, Denial, Ended, Forbidden, KekNumber, KeyId, Level, NodeId, Refusal, TimeMs,
-};
-use conclave_crypto::CryptoError;
+use conclave_core::{DataKeyId, Denial, Ended, Forbidden, KeyId, Level, NodeId, Refusal, TimeMs};
+use conclave_env::waiting::TooLate;
 use conclave_env::{HsmError, StoreError};
+use conclave_keystore::KeystoreError;
 use conclave_raft::RaftError;
 pub use login::LoginProblem;
 pub use page_token::PageTokenError;
@@ -61,30 +60,9 @@ pub enum ServiceError {
     BodyTooLong { bytes_max: usize },
     #[error(transparent)]
     Refused(#[from] Refusal),
-    #[error("{0}")]
-    Ciphertext(CryptoError),
-    #[error(
-        "the code does not match this message under version {version} of key {key}: the code or \
-         the message was changed, or the code was made under another version (then name that \
-         version)"
-    )]
-    MacInvalid { key: String, version: u32 },
-    #[error(
-        "the signature does not match this message under version {version} of key {key} and this \
-         scheme: the signature was made for another message, with another scheme, or under another \
-         version (then name that version)"
-    )]
-    SignatureInvalid { key: String, version: u32 },
-    /// A ciphertext that was made with a public key does not open. The error must not say why: an attacker
-    /// could decrypt with this knowledge (a padding oracle).
-    #[error(
-        "the ciphertext does not open under version {version} of key {key}: the ciphertext was \
-         changed, has another label, or was made with another public key. If it was made under \
-         another version, name that version"
-    )]
-    DoesNotOpen { key: String, version: u32 },
-    #[error("peer_public_key: {0}")]
-    PublicKeyInvalid(CryptoError),
+    /// Made by `From`, which gives the general errors their own variants.
+    #[error(transparent)]
+    Keystore(KeystoreError),
     // Without the other key's name: the caller may know only its id.
     #[error(
         "the ciphertext was made under key {actual}, and the request names another key: name the \
@@ -95,15 +73,6 @@ pub enum ServiceError {
     UnknownKeyId(KeyId),
     #[error("there is no key with the id {0}")]
     NoKeyWithId(KeyId),
-    #[error(
-        "the wrapped key cannot be unwrapped, or is not a key for {algorithm}: wrap {takes} with \
-         the public key of this import job"
-    )]
-    WrappedKeyInvalid {
-        algorithm: &'static str,
-        /// What the caller has to wrap.
-        takes: &'static str,
-    },
     #[error("there is no registered data key {0}: it was deleted, or it never existed")]
     UnknownDataKey(DataKeyId),
     #[error(
@@ -111,11 +80,6 @@ pub enum ServiceError {
          context (see `conclave datakey get`)"
     )]
     ContextMismatch(DataKeyId),
-    #[error(
-        "the material of version {version} of key {key} was tampered with or damaged on this node: \
-         call the security officer, and use another node meanwhile"
-    )]
-    Tampered { key: String, version: u32 },
     #[error(transparent)]
     Share(#[from] ShareProblem),
     #[error(
@@ -136,19 +100,6 @@ pub enum ServiceError {
         "node {0} has not become the leader: it may be down, or lag behind. See `conclave status`"
     )]
     NotLeading(NodeId),
-    #[error(
-        "the software KEK is being rotated, and this node does not have KEK {0} at the moment: try again"
-    )]
-    KekMissing(KekNumber),
-    #[error(
-        "this node's HSM lacks the KEK of the site that has made the key: call another node, and see `conclave region hsm status`"
-    )]
-    HsmKekMissing,
-    #[error(
-        "a handover has replaced the audit signing key, and this node signs nothing until custodians give it their new shares with \
-         `conclave custody unseal`"
-    )]
-    AuditKeyRetired,
     #[error("node {node} uses no keys: {fault}")]
     StateDiffers { node: NodeId, fault: String },
     #[error("the root key has not been made yet: run `conclave custody ceremony`")]
@@ -184,47 +135,17 @@ pub enum ServiceError {
         "this node's disk is nearly full, and {tenant} has used its share of the rest: ask an operator to make room"
     )]
     DiskShareUsed { tenant: String },
-    /// The cryptographic library could not make a key: it lacks memory or randomness.
-    #[error("this node made no key ({0}): try another node")]
-    KeyNotMade(CryptoError),
     #[error(
         "the keys or settings that the request depends on changed several times during the \
          request: try again"
     )]
     Contended,
     #[error(
-        "the HSM of this node ({hsm}) does not offer {algorithm}: choose another algorithm, or protection SOFTWARE"
-    )]
-    NotOffered {
-        hsm: String,
-        algorithm: &'static str,
-    },
-    #[error(
         "this node is built for FIPS 140-3, which does not approve {0}: choose another algorithm"
     )]
     NotApproved(&'static str),
     #[error("{0} is not destroyed: there is nothing to certify yet")]
     NotDestroyed(String),
-    #[error("the HSM of this node ({hsm}) cannot import keys by {method}: {instead}")]
-    MethodNotOffered {
-        hsm: String,
-        method: &'static str,
-        instead: String,
-    },
-    /// The HSM does not look at labels, or refuses them.
-    #[error(
-        "the HSM of this node ({hsm}) can decrypt only ciphertexts with an empty label: encrypt \
-         without a label, or choose protection SOFTWARE"
-    )]
-    LabelNotOffered { hsm: String },
-    #[error(
-        "the HSM of this node ({hsm}) cannot import {algorithm} keys: create the key in the HSM, \
-         or import the key with protection SOFTWARE"
-    )]
-    NotImported {
-        hsm: String,
-        algorithm: &'static str,
-    },
     #[error("not all nodes support level {level}: {lagging}")]
     LevelNotSupported {
         level: Level,
@@ -280,7 +201,7 @@ impl ServiceError {
                 | Self::Sealed { .. }
                 | Self::StateDiffers { .. }
                 | Self::Keyless { .. }
-                | Self::AuditKeyRetired
+                | Self::Keystore(KeystoreError::AuditKeyRetired)
                 | Self::Stopping
                 | Self::LeaseEnded { .. }
                 | Self::Overloaded { .. }
@@ -325,6 +246,32 @@ impl From<Forbidden> for ServiceError {
     }
 }
 
+impl From<KeystoreError> for ServiceError {
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "all others happen only in the keystore"
+    )]
+    fn from(error: KeystoreError) -> Self {
+        match error {
+            KeystoreError::Invalid { field, rule } => Self::Invalid { field, rule },
+            KeystoreError::Refused(refusal) => Self::Refused(refusal),
+            KeystoreError::Hsm(error) => Self::Hsm(error),
+            KeystoreError::TooLate(late) => late.into(),
+            KeystoreError::NotRebuilt { detail } => ShareProblem::NotRebuilt { detail }.into(),
+            KeystoreError::Outdated => Self::Outdated,
+            error => Self::Keystore(error),
+        }
+    }
+}
+
+impl From<TooLate> for ServiceError {
+    fn from(TooLate(why): TooLate) -> Self {
+        Self::Deadline {
+            why: why.to_owned(),
+        }
+    }
+}
+
 impl From<StoreError> for ServiceError {
     fn from(error: StoreError) -> Self {
         Self::Storage {
@@ -347,6 +294,12 @@ impl From<RaftError> for ServiceError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn nobody_is_told_to_try_again_when_the_library_fails() {
+        let error = KeystoreError::KeyNotMade(conclave_crypto::CryptoError::DrawAgain);
+        assert_eq!(ServiceError::from(error).reason(), "CRYPTO_FAILED");
+    }
 
     #[test]
     fn nothing_is_denied_that_a_call_has_committed() {

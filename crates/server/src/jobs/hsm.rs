@@ -4,14 +4,13 @@ use crate::context::{NodeContext, ROOT_KEY_REPLACED};
 use crate::custody::{clear_late, is_ordered, resume_from_token, seal_by_itself, suspend};
 use crate::error::ServiceError;
 use crate::limits::HSM_CHECK_INTERVAL;
-use crate::material::Closings;
+use crate::seal::Closings;
 use crate::stopping::pause;
 use conclave_core::Custody;
 use conclave_env::HsmError;
 use conclave_raft::Replica;
 use std::sync::Arc;
 use tokio::sync::watch;
-use tokio::time::Instant;
 
 /// Also forgets unseal attempts whose time is up.
 pub(super) async fn watch_hsm(context: Arc<NodeContext>, mut stopping: watch::Receiver<bool>) {
@@ -108,11 +107,7 @@ async fn resume(context: &NodeContext, closings: Closings) -> bool {
 fn forget_expired_attempt(context: &NodeContext) {
     let seal = &context.seal;
     for slot in [&seal.attempt, &seal.approvals, &seal.for_hsm_keks] {
-        if slot
-            .lock()
-            .take_if(|attempt| Instant::now() >= attempt.expires_at())
-            .is_some()
-        {
+        if slot.clear_expired() {
             tracing::info!("submitted shares were forgotten: their time was up");
         }
     }

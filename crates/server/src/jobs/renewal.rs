@@ -7,11 +7,11 @@ use crate::error::ServiceError;
 use crate::limits::{
     RENEWAL_KEYS_EXAMINED_MAX, RENEWAL_REST, REWRAP_GRACE, REWRAP_PATIENCE, TICK_INTERVAL,
 };
-use crate::material::Keks;
 use crate::stopping::pause;
 use conclave_core::custody::{HandoverStep, Renewal};
 use conclave_core::limits::REWRAPS_PER_COMMAND_MAX;
 use conclave_core::{Change, KekNumber, KeyInfo, KeyName, Refusal, State, VersionNumber, Wrapped};
+use conclave_keystore::Keks;
 use conclave_raft::{Replica, Role};
 use std::sync::Arc;
 use std::time::Duration;
@@ -78,7 +78,7 @@ async fn follow(context: &NodeContext, replica: &Replica) -> Result<(), ServiceE
             {
                 return Ok(());
             }
-            if Keks::find(&context.env, context.config.cluster, &custody)
+            if Keks::find(&context.keystore, context.config.cluster, &custody)
                 .await?
                 .is_none()
             {
@@ -171,12 +171,7 @@ impl Job {
         let (due, is_at_end) = replica.with_state(|state| self.next(state, kek));
         let mut versions = Vec::new();
         for (key, number, old) in &due {
-            match keys.rewrap(
-                &*context.env.entropy,
-                (key, *number),
-                old,
-                replica.with_state(State::level),
-            ) {
+            match keys.rewrap((key, *number), old, replica.with_state(State::level)) {
                 Ok(new) => versions.push((key.id, *number, new)),
                 Err(error) => {
                     tracing::error!(%error, "a version cannot be re-wrapped, so the old KEK stays until the version is destroyed");

@@ -10,6 +10,7 @@ use crate::limits::{
 use crate::stopping::pause;
 use crate::uses::{Chosen, rewrap};
 use conclave_core::{Change, DataKey, DataKeyId, DueRewrap, Refusal, Rewrapped};
+use conclave_keystore::KeystoreError;
 use conclave_raft::{Replica, Role};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -127,17 +128,17 @@ impl Job {
 
     async fn rewrap(&mut self, context: &NodeContext, batch: Batch) -> Result<(), ServiceError> {
         let unsealed = context.unsealed()?;
-        let (entropy, versions) = (&*context.env.entropy, (&batch.from, &batch.to));
+        let versions = (&batch.from, &batch.to);
         let mut items = Vec::with_capacity(batch.data_keys.len());
         for (id, data_key) in &batch.data_keys {
-            match rewrap(entropy, &unsealed, data_key, versions).await {
+            match rewrap(&unsealed, data_key, versions).await {
                 Ok(wrapped) => items.push(Rewrapped {
                     id: *id,
                     from: batch.from.number,
                     wrapped,
                 }),
-                Err(error @ ServiceError::Tampered { .. }) => self.pass_over(*id, &error),
-                Err(error) => return Err(error),
+                Err(error @ KeystoreError::Tampered { .. }) => self.pass_over(*id, &error),
+                Err(error) => return Err(error.into()),
             }
         }
         if items.is_empty() {
@@ -157,7 +158,7 @@ impl Job {
         }
     }
 
-    fn pass_over(&mut self, id: DataKeyId, error: &ServiceError) {
+    fn pass_over(&mut self, id: DataKeyId, error: &KeystoreError) {
         tracing::error!(data_key = %id, %error, "a registered data key cannot be re-wrapped");
         if self.failed.len() < REWRAPS_FAILED_MAX {
             self.failed.insert(id);

@@ -7,12 +7,12 @@ use crate::limits::{
     MATERIAL_PATIENCE, ROTATION_GRACE, ROTATION_PATIENCE, ROTATIONS_AT_ONCE_MAX,
     ROTATIONS_EXAMINED_MAX, ROTATIONS_PER_TURN_MAX, TICK_INTERVAL,
 };
-use crate::material::{VersionPlace, is_made_of_primes};
 use crate::stopping::pause;
 use conclave_core::{
     Change, Feature, Key, KeyId, KeyName, Level, Protection, Refusal, TimeMs, VersionNumber,
     Wrapped,
 };
+use conclave_keystore::{VersionPlace, is_made_of_primes};
 use conclave_raft::{Replica, Role};
 use futures::future::join_all;
 use std::iter;
@@ -42,7 +42,7 @@ impl NextVersion {
     ) -> Result<Change, ServiceError> {
         let Self { name, place } = self;
         let unsealed = context.unsealed()?;
-        let material = unsealed.generate(&context.env, place, asker).await?;
+        let material = unsealed.generate(place, asker).await?;
         Ok(Change::RotateKey {
             name,
             id: place.id,

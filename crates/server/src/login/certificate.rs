@@ -2,11 +2,11 @@
 
 use crate::error::ServiceError;
 use crate::limits::CERTIFICATE_BACKDATED;
-use crate::material::Unsealed;
 use conclave_core::limits::LOGIN_LIFE_MS;
 use conclave_core::{ClusterId, PrincipalName, TimeMs, sha256};
 use conclave_crypto::{CryptoError, PublicKey, PublicKind};
 use conclave_env::network::LOGIN_AUTHORITY;
+use conclave_keystore::{KeystoreError, Unsealed};
 use conclave_tls::uri_of_principal;
 use rcgen::{
     CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, Issuer, KeyUsagePurpose,
@@ -50,7 +50,9 @@ impl Applicant {
     ) -> Result<Vec<u8>, ServiceError> {
         let failed = |_| {
             let operation = "sign a certificate";
-            ServiceError::KeyNotMade(CryptoError::Library { operation })
+            ServiceError::from(KeystoreError::KeyNotMade(CryptoError::Library {
+                operation,
+            }))
         };
         let uri = uri_of_principal(cluster, principal);
         let serial = sha256(&[&self.key()[..], &now.0.to_be_bytes(), uri.as_bytes()].concat());

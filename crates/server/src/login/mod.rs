@@ -10,13 +10,13 @@ use crate::callers::{Asker, parallel};
 use crate::context::NodeContext;
 use crate::error::{LoginProblem, ServiceError};
 use crate::limits::LOGIN_TRIES_MAX;
-use crate::material::Unsealed;
 pub(crate) use certificate::Applicant;
 use conclave_core::access::{KeySet, LoginStep, Verified};
 use conclave_core::rules::trust_domain;
 use conclave_core::{
     Access, Actor, Authentication, Change, Ended, PrincipalName, Refusal, Rule, State, TimeMs,
 };
+use conclave_keystore::Unsealed;
 use conclave_raft::Replica;
 use conclave_tls::{spiffe_id, verify_chain};
 pub(crate) use keys::Keys;

@@ -205,7 +205,9 @@ impl door::Node for Connection {
     }
 
     async fn run_slow(&self, work: door::Work<'_>) -> Result<(), Status> {
-        let _turn = parallel::turn_at_primes(&self.asker()).await?;
+        let _turn = parallel::turn_at_primes(&self.asker())
+            .await
+            .map_err(ServiceError::from)?;
         parallel::block_in_place(work);
         Ok(())
     }

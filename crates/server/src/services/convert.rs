@@ -15,6 +15,7 @@ use conclave_core::{
 };
 use conclave_crypto::PublicKey;
 use conclave_crypto::sign::{EcdsaForm, Hash, Scheme};
+use conclave_keystore::KeystoreError;
 use conclave_proto::v1 as wire;
 use prost_types::Timestamp;
 use std::collections::BTreeMap;
@@ -188,7 +189,7 @@ pub(super) fn public_key(
     version: VersionNumber,
     spki: &[u8],
 ) -> Result<wire::PublicKey, ServiceError> {
-    let tampered = || ServiceError::Tampered {
+    let tampered = || KeystoreError::Tampered {
         key: info.name.to_string(),
         version: version.0,
     };

@@ -10,6 +10,7 @@ use crate::limits::{LINK_FAILED_PAUSE, LINK_REQUEST_BYTES_MAX, RESPONSE_BYTES_MA
 use conclave_core::regions::{ForwardedCall, Topic};
 use conclave_core::rules::Vouched;
 use conclave_core::{ClusterId, KeyId, Later, Reason, Revision, State};
+use conclave_keystore::KeystoreError;
 use conclave_proto::peer::v1::forward_service_client::ForwardServiceClient;
 use conclave_proto::peer::v1::{ForwardReply, RenewRequest};
 use conclave_proto::{ApiRequest, v1 as wire};
@@ -344,7 +345,7 @@ impl Errand<'_> {
         call.message.zeroize();
         let signature = keys.sign(&Zeroizing::new(ForwardedCall::signed_form(&request)));
         Ok(RenewRequest {
-            signature: signature.map_err(ServiceError::KeyNotMade)?.into(),
+            signature: signature.map_err(KeystoreError::KeyNotMade)?.into(),
             request: bytes::Bytes::from_owner(request),
             ..RenewRequest::default()
         })

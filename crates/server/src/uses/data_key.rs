@@ -1,13 +1,12 @@
 //! Data keys. The caller keeps them, or the cluster registers them and opens them by id.
 
 use super::decision::{Chosen, check_anywhere, decide};
-use super::decrypt::{self, Message};
-use super::encrypt::{Plaintext, encrypt_one};
-use super::run::{Results, Use};
+use super::decrypt;
+use super::encrypt::encrypt_one;
+use super::run::Use;
 use crate::callers::Caller;
 use crate::error::ServiceError;
 use crate::limits::SHORT_DATA_KEY_BYTES_MAX;
-use crate::material::Unsealed;
 use async_trait::async_trait;
 use conclave_core::limits::REQUEST_MEMORY_MS;
 use conclave_core::{
@@ -15,7 +14,7 @@ use conclave_core::{
     KeyName, Labels, Level, NewDataKey, Operation, Refusal, State, TimeMs, UseRecord,
 };
 use conclave_crypto::{SecretBytes, mac};
-use conclave_env::{Entropy, Env};
+use conclave_keystore::{Computed, KeystoreError, Message, Plaintext, Unsealed};
 
 #[derive(Clone, Copy)]
 pub(crate) enum Origin<'a> {
@@ -112,10 +111,9 @@ impl Use for DrawDataKey<'_> {
 
     async fn compute(
         &mut self,
-        env: &Env,
         unsealed: &Unsealed,
         (chosen, earlier): &Self::Permit,
-    ) -> Result<Results<Self::Made>, ServiceError> {
+    ) -> Result<Computed<Self::Made>, KeystoreError> {
         if let Some((id, earlier)) = earlier {
             let plaintext = self.repeat(unsealed, chosen, earlier).await?;
             let (id, revision) = (*id, earlier.revision);
@@ -123,14 +121,14 @@ impl Use for DrawDataKey<'_> {
             return Ok(vec![Ok((plaintext, Vec::new()))]);
         }
         let plaintext = match self.origin {
-            Origin::Drawn { bytes } => unsealed.data_key(env, bytes).await?,
+            Origin::Drawn { bytes } => unsealed.data_key(bytes).await?,
             Origin::Given(material) => SecretBytes::from_vec(material.to_vec()),
         };
         let item = Plaintext {
             bytes: plaintext.expose(),
             aad: self.aad,
         };
-        let encrypted = encrypt_one(&*env.entropy, unsealed, chosen, self.context, item).await?;
+        let encrypted = encrypt_one(unsealed, chosen, self.context, item).await?;
         let Some(kept) = &self.register else {
             return Ok(vec![Ok((plaintext, encrypted))]);
         };
@@ -155,7 +153,7 @@ impl DrawDataKey<'_> {
         unsealed: &Unsealed,
         chosen: &Chosen,
         earlier: &DataKey,
-    ) -> Result<SecretBytes, ServiceError> {
+    ) -> Result<SecretBytes, KeystoreError> {
         let kept = self
             .register
             .as_ref()
@@ -236,10 +234,9 @@ impl Use for OpenDataKey {
 
     async fn compute(
         &mut self,
-        _: &Env,
         unsealed: &Unsealed,
         (chosen, found): &Self::Permit,
-    ) -> Result<Results<SecretBytes>, ServiceError> {
+    ) -> Result<Computed<SecretBytes>, KeystoreError> {
         Ok(vec![Ok(open(unsealed, chosen, found).await?)])
     }
 }
@@ -249,35 +246,31 @@ async fn open(
     unsealed: &Unsealed,
     chosen: &Chosen,
     data_key: &DataKey,
-) -> Result<SecretBytes, ServiceError> {
+) -> Result<SecretBytes, KeystoreError> {
     let item = Message {
         blob: &data_key.wrapped,
         aad: &[],
     };
     let opened = decrypt::open(unsealed, chosen, &data_key.context, item).await;
     opened.map_err(|error| {
-        if !matches!(error, ServiceError::Ciphertext(_)) {
+        if !matches!(error, KeystoreError::Ciphertext(_)) {
             return error;
         }
-        ServiceError::Tampered {
-            key: chosen.name.to_string(),
-            version: chosen.number.0,
-        }
+        KeystoreError::tampered(&chosen.name, chosen.number)
     })
 }
 
 /// Re-wraps a registered data key. The data key in clear never leaves the node.
 pub(crate) async fn rewrap(
-    entropy: &dyn Entropy,
     unsealed: &Unsealed,
     data_key: &DataKey,
     (from, to): (&Chosen, &Chosen),
-) -> Result<Box<[u8]>, ServiceError> {
+) -> Result<Box<[u8]>, KeystoreError> {
     let plaintext = open(unsealed, from, data_key).await?;
     let item = Plaintext {
         bytes: plaintext.expose(),
         aad: &[],
     };
-    let encrypted = encrypt_one(entropy, unsealed, to, &data_key.context, item).await?;
+    let encrypted = encrypt_one(unsealed, to, &data_key.context, item).await?;
     Ok(encrypted.into())
 }

@@ -1,15 +1,14 @@
 //! Key pairs for use outside the cluster.
 
 use super::decision::{Chosen, Named};
-use super::encrypt::{Plaintext, encrypt_one};
-use super::run::{Results, Use};
+use super::encrypt::encrypt_one;
+use super::run::Use;
 use crate::callers::Caller;
 use crate::error::ServiceError;
-use crate::material::Unsealed;
 use async_trait::async_trait;
 use conclave_core::{Algorithm, Direction, EncryptionContext, Operation, State, UseRecord};
 use conclave_crypto::PrivateMaterial;
-use conclave_env::Env;
+use conclave_keystore::{Computed, KeystoreError, Plaintext, Unsealed};
 use std::sync::Arc;
 
 pub(crate) struct DrawPair<'a> {
@@ -43,14 +42,13 @@ impl Use for DrawPair<'_> {
 
     async fn compute(
         &mut self,
-        env: &Env,
         unsealed: &Unsealed,
         chosen: &Chosen,
-    ) -> Result<Results<Self::Made>, ServiceError> {
+    ) -> Result<Computed<Self::Made>, KeystoreError> {
         let pair = if let Some(pair) = self.pair.take() {
             pair
         } else {
-            let pair = unsealed.pair_for_outside(env, self.algorithm, &chosen.asker);
+            let pair = unsealed.pair_for_outside(self.algorithm, &chosen.asker);
             Arc::new(pair.await?)
         };
         let pair = self.pair.insert(pair);
@@ -58,7 +56,7 @@ impl Use for DrawPair<'_> {
             bytes: pair.0.expose(),
             aad: self.aad,
         };
-        let encrypted = encrypt_one(&*env.entropy, unsealed, chosen, self.context, item).await?;
+        let encrypted = encrypt_one(unsealed, chosen, self.context, item).await?;
         Ok(vec![Ok((pair.clone(), encrypted))])
     }
 }

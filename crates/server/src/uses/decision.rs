@@ -1,13 +1,13 @@
 //! Decides whether a caller may use a key version, on the state that this node has.
 
-use super::export::Delivery;
+use super::delivery::Delivery;
 use crate::callers::{Asker, Caller};
 use crate::error::ServiceError;
-use crate::material::VersionRef;
 use conclave_core::{
     Act, Algorithm, Call, Denial, Direction, EncryptionContext, Key, KeyId, KeyName, Operation,
     Origin, Protection, State, UsePermit, UseRecord, UsedKey, VersionNumber, Wrapped,
 };
+use conclave_keystore::VersionRef;
 use conclave_proto::VAULT_CONTEXT;
 use tokio::time::Instant;
 

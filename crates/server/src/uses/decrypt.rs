@@ -1,26 +1,19 @@
 //! Decrypts messages of one key version. Key and version are found in each message.
 
 use super::decision::{Chosen, decide, name_of};
-use super::run::{ONE_EACH, Results, Use};
-use crate::callers::{Caller, parallel};
+use super::run::{ONE_EACH, Use};
+use crate::callers::Caller;
 use crate::error::ServiceError;
-use crate::material::{Ready, Unsealed};
 use async_trait::async_trait;
 use conclave_core::{
     Direction, EncryptionContext, KeyId, KeyName, Operation, State, UseRecord, VersionNumber,
 };
-use conclave_crypto::{CryptoError, Header, PrivateMaterial, SecretBytes, message};
-use conclave_env::Env;
-
-#[derive(Clone, Copy)]
-pub(crate) struct Message<'a> {
-    pub(crate) blob: &'a [u8],
-    pub(crate) aad: &'a [u8],
-}
+use conclave_crypto::{Header, SecretBytes};
+use conclave_keystore::{Computed, KeystoreError, Message, Unsealed};
 
 /// The key version that a message was encrypted with.
 pub(crate) fn version_of(blob: &[u8]) -> Result<(KeyId, VersionNumber), ServiceError> {
-    let header = Header::parse(blob).map_err(ServiceError::Ciphertext)?;
+    let header = Header::parse(blob).map_err(KeystoreError::Ciphertext)?;
     Ok((header.key_id, header.version))
 }
 
@@ -86,10 +79,9 @@ impl Use for Decrypt<'_> {
 
     async fn compute(
         &mut self,
-        _: &Env,
         unsealed: &Unsealed,
         chosen: &Chosen,
-    ) -> Result<Results<SecretBytes>, ServiceError> {
+    ) -> Result<Computed<SecretBytes>, KeystoreError> {
         open_all(unsealed, chosen, self.context, &self.items).await
     }
 }
@@ -99,27 +91,9 @@ pub(super) async fn open_all(
     chosen: &Chosen,
     context: &EncryptionContext,
     items: &[Message<'_>],
-) -> Result<Results<SecretBytes>, ServiceError> {
-    let version = &unsealed.ready(chosen.version_ref()).await?;
-    if let Some(material) = version.material() {
-        let open = |item: &Message<'_>| match open_software(version, material, context, *item) {
-            Err(_) if chosen.opens_unbound => {
-                open_software(version, material, &EncryptionContext::default(), *item)
-            }
-            opened => opened,
-        };
-        let bytes = items.iter().map(|it| it.blob.len() + it.aad.len()).sum();
-        return parallel::each_message(&chosen.asker, items, bytes, open).await;
-    }
-    let headers: Vec<_> = items.iter().map(|item| header_of(version, *item)).collect();
-    let salts = headers.iter().flatten().map(|header| *header.salt());
-    let mut prks = version.message_prks(salts.collect()).await.into_iter();
-    let mut open = |(item, header): (&Message<'_>, Result<Header, ServiceError>)| {
-        header?;
-        let prk = prks.next().expect(ONE_EACH)?;
-        message::open(&prk, item.blob, context, item.aad).map_err(ServiceError::Ciphertext)
-    };
-    Ok(items.iter().zip(headers).map(&mut open).collect())
+) -> Result<Computed<SecretBytes>, KeystoreError> {
+    let version = unsealed.ready(chosen.version_ref()).await?;
+    version.decrypt(context, chosen.opens_unbound, items).await
 }
 
 pub(super) async fn open(
@@ -127,25 +101,7 @@ pub(super) async fn open(
     chosen: &Chosen,
     context: &EncryptionContext,
     item: Message<'_>,
-) -> Result<SecretBytes, ServiceError> {
+) -> Result<SecretBytes, KeystoreError> {
     let mut opened = open_all(unsealed, chosen, context, &[item]).await?;
     opened.pop().expect(ONE_EACH)
-}
-
-fn open_software(
-    version: &Ready<'_>,
-    material: &PrivateMaterial,
-    context: &EncryptionContext,
-    item: Message<'_>,
-) -> Result<SecretBytes, ServiceError> {
-    let prk = message::prk_software(material, header_of(version, item)?.salt());
-    message::open(&prk, item.blob, context, item.aad).map_err(ServiceError::Ciphertext)
-}
-
-fn header_of(version: &Ready<'_>, item: Message<'_>) -> Result<Header, ServiceError> {
-    let header = Header::parse(item.blob).map_err(ServiceError::Ciphertext)?;
-    if header.suite != version.suite()? {
-        return Err(ServiceError::Ciphertext(CryptoError::DoesNotOpen));
-    }
-    Ok(header)
 }

@@ -1,21 +1,12 @@
 //! Encrypts messages under one key and context.
 
 use super::decision::{Chosen, Named};
-use super::run::{ONE_EACH, Results, Use};
-use crate::callers::{Caller, parallel};
+use super::run::{ONE_EACH, Use};
+use crate::callers::Caller;
 use crate::error::ServiceError;
-use crate::material::Unsealed;
 use async_trait::async_trait;
 use conclave_core::{Direction, EncryptionContext, Operation, State, UseRecord};
-use conclave_crypto::MessagePrk;
-use conclave_crypto::message::{self, Encrypting};
-use conclave_env::{Entropy, Env};
-
-#[derive(Clone, Copy)]
-pub(crate) struct Plaintext<'a> {
-    pub(crate) bytes: &'a [u8],
-    pub(crate) aad: &'a [u8],
-}
+use conclave_keystore::{Computed, KeystoreError, Plaintext, Unsealed};
 
 pub(crate) struct Encrypt<'a> {
     pub(crate) key: &'a Named,
@@ -48,59 +39,32 @@ impl Use for Encrypt<'_> {
 
     async fn compute(
         &mut self,
-        env: &Env,
         unsealed: &Unsealed,
         chosen: &Chosen,
-    ) -> Result<Results<Vec<u8>>, ServiceError> {
-        encrypt_all(&*env.entropy, unsealed, chosen, self.context, &self.items).await
+    ) -> Result<Computed<Vec<u8>>, KeystoreError> {
+        encrypt_all(unsealed, chosen, self.context, &self.items).await
     }
 }
 
 pub(super) async fn encrypt_all(
-    entropy: &dyn Entropy,
     unsealed: &Unsealed,
     chosen: &Chosen,
     context: &EncryptionContext,
     items: &[Plaintext<'_>],
-) -> Result<Results<Vec<u8>>, ServiceError> {
+) -> Result<Computed<Vec<u8>>, KeystoreError> {
     if items.is_empty() {
         return Ok(Vec::new());
     }
-    let refused = |e| ServiceError::invalid("plaintext", e);
     let version = unsealed.ready(chosen.version_ref()).await?;
-    let encrypting = Encrypting::new(version.suite()?, chosen.id, chosen.number, context);
-    let encrypting = encrypting.map_err(refused)?;
-    // Drawn together, because each draw is a call into the kernel.
-    let mut salts = vec![0; 32 * items.len()];
-    if version.suite()?.is_salted() {
-        entropy.fill(&mut salts);
-    }
-    let salted: Vec<_> = items.iter().zip(salts.as_chunks::<32>().0).collect();
-    let encrypt = |prk: &MessagePrk, item: &Plaintext<'_>, salt: &[u8; 32]| {
-        let blob = encrypting.encrypt(prk, salt, item.aad, item.bytes);
-        blob.map_err(refused)
-    };
-    if let Some(material) = version.material() {
-        let encrypt = |(item, salt): &(&Plaintext<'_>, &[u8; 32])| {
-            encrypt(&message::prk_software(material, salt), item, salt)
-        };
-        let bytes = items.iter().map(|it| it.bytes.len() + it.aad.len()).sum();
-        return parallel::each_message(&chosen.asker, &salted, bytes, encrypt).await;
-    }
-    let prks = version.message_prks(salted.iter().map(|(_, salt)| **salt).collect());
-    let prks = prks.await.into_iter().zip(salted);
-    Ok(prks
-        .map(|(prk, (item, salt))| encrypt(&prk?, item, salt))
-        .collect())
+    version.encrypt(context, items).await
 }
 
 pub(super) async fn encrypt_one(
-    entropy: &dyn Entropy,
     unsealed: &Unsealed,
     chosen: &Chosen,
     context: &EncryptionContext,
     item: Plaintext<'_>,
-) -> Result<Vec<u8>, ServiceError> {
-    let mut encrypted = encrypt_all(entropy, unsealed, chosen, context, &[item]).await?;
+) -> Result<Vec<u8>, KeystoreError> {
+    let mut encrypted = encrypt_all(unsealed, chosen, context, &[item]).await?;
     encrypted.pop().expect(ONE_EACH)
 }

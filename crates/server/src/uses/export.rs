@@ -1,18 +1,15 @@
 //! Exports the material of an exportable key, wrapped under another key.
 
 use super::decision::{Chosen, Named, decide};
-use super::encrypt::{Plaintext, encrypt_one};
-use super::run::{Results, Use};
+use super::delivery::Delivery;
+use super::run::Use;
 use crate::callers::Caller;
 use crate::error::ServiceError;
-use crate::material::Unsealed;
 use async_trait::async_trait;
-use conclave_core::clouds::CloudTarget;
-use conclave_core::{
-    Denial, Direction, EncryptionContext, KeyName, Operation, State, UseRecord, access,
-};
+use conclave_core::{Direction, EncryptionContext, KeyName, Operation, State, UseRecord, access};
 use conclave_crypto::oaep::EncryptingKey;
-use conclave_env::Env;
+use conclave_keystore::exits::{self, Wrapping};
+use conclave_keystore::{Computed, KeystoreError, Unsealed};
 
 /// The key that wraps the exported material.
 pub(crate) enum Recipient {
@@ -30,34 +27,6 @@ pub(crate) struct Export {
     pub(crate) recipient: Recipient,
     pub(crate) context: EncryptionContext,
     pub(crate) delivery: Option<Delivery>,
-}
-
-/// An export to the bridge.
-pub(crate) struct Delivery {
-    pub(crate) target: KeyName,
-    /// The target as it was when this node checked the wrapping key. `None` if the node did not get that far.
-    pub(crate) checked: Option<CloudTarget>,
-    pub(crate) verdict: Result<(), &'static str>,
-}
-
-impl Delivery {
-    pub(super) fn check_trust(&self, state: &State) -> Result<(), Denial> {
-        let is_current = state
-            .clouds()
-            .target(&self.target)
-            .ok()
-            .map(|it| &it.target)
-            == self.checked.as_ref();
-        let verdict = if is_current {
-            self.verdict
-        } else {
-            Err("the target has just changed")
-        };
-        verdict.map_err(|why| Denial::Untrusted {
-            target: self.target.clone(),
-            why,
-        })
-    }
 }
 
 #[async_trait]
@@ -110,36 +79,24 @@ impl Use for &Export {
 
     async fn compute(
         &mut self,
-        env: &Env,
         unsealed: &Unsealed,
         (out, under): &Self::Permit,
-    ) -> Result<Results<Vec<u8>>, ServiceError> {
-        let material = unsealed.give_out(out.version_ref())?;
-        let wrapped = match (&self.recipient, under) {
-            (
-                Recipient::Public {
-                    key,
-                    without_aes_key: true,
-                    ..
-                },
-                _,
-            ) => key
-                .encrypt(material.expose())
-                .map_err(|error| ServiceError::invalid("method", error))?,
-            (Recipient::Public { key, .. }, _) => {
-                unsealed.wrap_for(env, key, &material, &out.asker).await?
-            }
-            (Recipient::Key(_), None) => {
-                unreachable!("the key that wraps is decided on with the other")
-            }
-            (Recipient::Key(_), Some(under)) => {
-                let item = Plaintext {
-                    bytes: material.expose(),
-                    aad: &[],
-                };
-                encrypt_one(&*env.entropy, unsealed, under, &self.context, item).await?
+    ) -> Result<Computed<Vec<u8>>, KeystoreError> {
+        let wrapping = match &self.recipient {
+            Recipient::Public {
+                key,
+                without_aes_key,
+                ..
+            } if *without_aes_key => Wrapping::Rsa(key),
+            Recipient::Public { key, .. } => Wrapping::RsaAes(key),
+            Recipient::Key(_) => {
+                let under = under
+                    .as_ref()
+                    .expect("the key that wraps is decided on with the other");
+                Wrapping::Version(under.version_ref(), &self.context)
             }
         };
+        let wrapped = exits::export(unsealed, out.version_ref(), wrapping).await?;
         Ok(vec![Ok(wrapped)])
     }
 }

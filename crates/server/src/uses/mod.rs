@@ -1,10 +1,11 @@
-//! What is done with keys. An operation says which key versions it uses, and how it computes its results ([`Use`]). The
+//! What is done with keys. An operation decides which key versions it uses, and has the keystore compute its results ([`Use`]). The
 //! rest happens in [`rounds`], in the same way for all operations.
 
 mod data_key;
 mod data_key_pair;
 mod decision;
 mod decrypt;
+mod delivery;
 mod encrypt;
 mod export;
 mod foreign;
@@ -18,12 +19,14 @@ mod run;
 mod sign;
 mod vault;
 
+pub(crate) use conclave_keystore::{Message, Plaintext};
 pub(crate) use data_key::{DrawDataKey, Kept, OpenDataKey, Origin, rewrap};
 pub(crate) use data_key_pair::DrawPair;
 pub(crate) use decision::{Chosen, Named};
-pub(crate) use decrypt::{Decrypt, Message, version_of};
-pub(crate) use encrypt::{Encrypt, Plaintext};
-pub(crate) use export::{Delivery, Export, Recipient};
+pub(crate) use decrypt::{Decrypt, version_of};
+pub(crate) use delivery::Delivery;
+pub(crate) use encrypt::Encrypt;
+pub(crate) use export::{Export, Recipient};
 pub(crate) use foreign::{DecryptForeign, Format};
 pub(crate) use private_key::{Received, UsePrivateKey};
 pub(crate) use public_key::UsePublicKey;

@@ -1,14 +1,13 @@
 //! Uses of a private key on something that others made with its public half: decryption, decapsulation and agreement.
 
 use super::decision::{Chosen, Named};
-use super::run::{Results, Use};
+use super::run::Use;
 use crate::callers::Caller;
 use crate::error::ServiceError;
-use crate::material::Unsealed;
 use async_trait::async_trait;
 use conclave_core::{Direction, Operation, State, UseRecord};
 use conclave_crypto::{OaepHash, SecretBytes};
-use conclave_env::Env;
+use conclave_keystore::{Computed, KeystoreError, Unsealed};
 
 /// The input that others made. They made it outside the cluster, so it has no context.
 pub(crate) enum Received {
@@ -53,10 +52,9 @@ impl Use for UsePrivateKey {
 
     async fn compute(
         &mut self,
-        _: &Env,
         unsealed: &Unsealed,
         chosen: &Chosen,
-    ) -> Result<Results<SecretBytes>, ServiceError> {
+    ) -> Result<Computed<SecretBytes>, KeystoreError> {
         let version = unsealed.ready(chosen.version_ref()).await?;
         let secret = match &self.received {
             Received::Ciphertext { bytes, label, hash } => {

@@ -1,14 +1,13 @@
 //! Encrypts with the public half of a key, for protocols whose clients expect this of the service.
 
 use super::decision::{Chosen, Named};
-use super::run::{Results, Use};
-use crate::callers::{Caller, parallel};
+use super::run::Use;
+use crate::callers::Caller;
 use crate::error::ServiceError;
-use crate::material::Unsealed;
 use async_trait::async_trait;
 use conclave_core::{Direction, Operation, State, UseRecord};
 use conclave_crypto::OaepHash;
-use conclave_env::Env;
+use conclave_keystore::{Computed, KeystoreError, Unsealed, parallel};
 
 pub(crate) struct UsePublicKey<'a> {
     pub(crate) key: Named,
@@ -36,10 +35,9 @@ impl Use for UsePublicKey<'_> {
 
     async fn compute(
         &mut self,
-        _: &Env,
         unsealed: &Unsealed,
         chosen: &Chosen,
-    ) -> Result<Results<Vec<u8>>, ServiceError> {
+    ) -> Result<Computed<Vec<u8>>, KeystoreError> {
         let version = unsealed.ready(chosen.version_ref()).await?;
         let encrypt = || version.encrypt_oaep(self.hash, self.plaintext);
         Ok(vec![parallel::long(&chosen.asker, encrypt).await?])

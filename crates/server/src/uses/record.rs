@@ -6,6 +6,7 @@ use crate::error::ServiceError;
 use crate::limits::{DECISIONS_MAX, REFUSALS_ALONE_MAX};
 use crate::pipeline::{Judged, Refused};
 use conclave_core::{EncryptionContext, KeyName, UseRecord, UseRefusal, UsedKey, Verdict};
+use conclave_keystore::Computed;
 use conclave_raft::Replica;
 use futures::future::join_all;
 
@@ -19,9 +20,14 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    pub(super) fn of<T>(results: &[Result<T, ServiceError>]) -> Self {
-        let errors = results.iter().filter_map(|it| it.as_ref().err());
-        let mut refusals = errors.filter_map(ServiceError::use_refusal);
+    pub(super) fn of<T>(results: &Result<Computed<T>, ServiceError>, items: usize) -> Self {
+        let (results, common) = match results {
+            Ok(results) => (results.as_slice(), None),
+            Err(error) => (&[][..], error.use_refusal()),
+        };
+        let errors = results.iter().filter_map(|result| result.as_ref().err());
+        let own = errors.filter_map(ServiceError::use_refusal_of);
+        let mut refusals = own.chain(common.into_iter().cycle().take(items));
         Self {
             done: results.iter().filter(|it| it.is_ok()).count(),
             refused: refusals.clone().count(),
@@ -208,21 +214,21 @@ impl NodeContext {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::uses::run::{Results, all_failed, check_common};
+    use crate::uses::run::check_common;
     use conclave_crypto::CryptoError;
     use conclave_env::HsmError;
+    use conclave_keystore::KeystoreError;
 
-    fn tally(results: Results<()>) -> (usize, usize, Option<UseRefusal>) {
+    fn tally(results: Computed<()>) -> (usize, usize, Option<UseRefusal>) {
         let items = results.len();
-        let tally =
-            Tally::of(&check_common(results).unwrap_or_else(|error| all_failed(&error, items)));
+        let tally = Tally::of(&check_common(results).map_err(Into::into), items);
         (tally.done, tally.refused, tally.refusal)
     }
 
     #[test]
     fn each_item_is_counted_once_and_invalid_input_never() {
-        let changed = || Err(ServiceError::Ciphertext(CryptoError::DoesNotOpen));
-        let invalid = || Err(ServiceError::invalid("digest", "too short"));
+        let changed = || Err(KeystoreError::Ciphertext(CryptoError::DoesNotOpen));
+        let invalid = || Err(KeystoreError::invalid("digest", "too short"));
         let refusal = Some(UseRefusal::CiphertextInvalid);
         let mixed = vec![Ok(()), invalid(), changed(), Ok(()), changed()];
         assert_eq!(tally(mixed), (2, 2, refusal));

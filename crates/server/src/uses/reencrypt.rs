@@ -1,17 +1,16 @@
 //! Re-encrypts messages of one key version inside the node: the plaintext never leaves it.
 
 use super::decision::{Chosen, decide, name_of};
-use super::decrypt::{Message, open_all};
-use super::encrypt::{Plaintext, encrypt_all};
-use super::run::{ONE_EACH, Results, Use, check_common};
+use super::decrypt::open_all;
+use super::encrypt::encrypt_all;
+use super::run::{ONE_EACH, Use, check_common};
 use crate::callers::Caller;
 use crate::error::ServiceError;
-use crate::material::Unsealed;
 use async_trait::async_trait;
 use conclave_core::{
     Direction, EncryptionContext, KeyId, KeyName, Operation, State, UseRecord, VersionNumber,
 };
-use conclave_env::Env;
+use conclave_keystore::{Computed, KeystoreError, Message, Plaintext, Unsealed};
 
 pub(crate) struct Moved<'a> {
     pub(crate) message: Message<'a>,
@@ -86,17 +85,16 @@ impl Use for ReEncrypt<'_> {
 
     async fn compute(
         &mut self,
-        env: &Env,
         unsealed: &Unsealed,
         permit: &Self::Permit,
-    ) -> Result<Results<Vec<u8>>, ServiceError> {
+    ) -> Result<Computed<Vec<u8>>, KeystoreError> {
         let mut results = self
-            .convert(env, unsealed, permit, [self.context, self.new_context])
+            .convert(unsealed, permit, [self.context, self.new_context])
             .await?;
         // What has opened without a context must still do so, unless the caller asks for another binding.
         if permit.0.opens_unbound && self.to.is_none() && self.context == self.new_context {
             let none = EncryptionContext::default();
-            let unbound = self.convert(env, unsealed, permit, [&none; 2]).await?;
+            let unbound = self.convert(unsealed, permit, [&none; 2]).await?;
             for (result, unbound) in results.iter_mut().zip(unbound).filter(|it| it.1.is_ok()) {
                 *result = unbound;
             }
@@ -108,11 +106,10 @@ impl Use for ReEncrypt<'_> {
 impl ReEncrypt<'_> {
     async fn convert(
         &self,
-        env: &Env,
         unsealed: &Unsealed,
         (opens, encrypts): &(Chosen, Chosen),
         [context, new_context]: [&EncryptionContext; 2],
-    ) -> Result<Results<Vec<u8>>, ServiceError> {
+    ) -> Result<Computed<Vec<u8>>, KeystoreError> {
         let messages: Vec<_> = self.items.iter().map(|item| item.message).collect();
         let opened = open_all(unsealed, opens, context, &messages).await;
         let opened = opened.and_then(check_common)?;
@@ -123,7 +120,7 @@ impl ReEncrypt<'_> {
             })
         });
         let plaintexts: Vec<_> = plaintexts.collect();
-        let encrypted = encrypt_all(&*env.entropy, unsealed, encrypts, new_context, &plaintexts);
+        let encrypted = encrypt_all(unsealed, encrypts, new_context, &plaintexts);
         let mut encrypted = encrypted.await?.into_iter();
         let mut encrypt =
             |opened: Result<_, _>| opened.and_then(|_| encrypted.next().expect(ONE_EACH));

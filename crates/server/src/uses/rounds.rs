@@ -5,11 +5,12 @@ use super::run::AnyUse;
 use crate::callers::Caller;
 use crate::context::{NodeContext, second_site, tombstones};
 use crate::error::ServiceError::{self, NoSecondSite, UnknownDataKey, UnknownKeyId};
-use crate::limits::{BATCH_BYTES_MAX, DECISIONS_MAX, TURNLESS_ITEMS_MAX, TURNLESS_MESSAGES_MAX};
-use crate::material::Unsealed;
+use crate::limits::{BATCH_BYTES_MAX, DECISIONS_MAX};
 use crate::telemetry::{Stage, Stopwatch};
 use conclave_core::keys::DataKeyUse;
 use conclave_core::{EncryptionContext, Later, Level, Operation, Refusal, Scope, UseRecord};
+use conclave_keystore::Unsealed;
+use conclave_keystore::limits::{TURNLESS_ITEMS_MAX, TURNLESS_MESSAGES_MAX};
 use conclave_raft::Replica;
 use futures::future::join_all;
 use std::sync::Arc;
@@ -227,7 +228,7 @@ impl NodeContext {
             let mut computing = Vec::with_capacity(now.len());
             for it in now.iter_mut().filter(|it| it.error.is_none()) {
                 computing.push(async {
-                    it.error = it.running.work.compute(&self.env, unsealed).await.err();
+                    it.error = it.running.work.compute(unsealed).await.err();
                 });
             }
             join_all(computing).await;

@@ -6,10 +6,9 @@ use super::rounds::Running;
 use crate::callers::Caller;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
-use crate::material::Unsealed;
 use async_trait::async_trait;
 use conclave_core::{DataKeyUse, Operation, State, UseRecord};
-use conclave_env::Env;
+use conclave_keystore::{Computed, KeystoreError, Unsealed};
 use futures::FutureExt as _;
 use std::collections::BTreeMap;
 
@@ -46,10 +45,9 @@ pub(crate) trait Use: Send {
     /// Returns one result for each item, or the error of them all.
     async fn compute(
         &mut self,
-        env: &Env,
         unsealed: &Unsealed,
         permit: &Self::Permit,
-    ) -> Result<Results<Self::Made>, ServiceError>;
+    ) -> Result<Computed<Self::Made>, KeystoreError>;
 
     /// The registered data key that [`Self::compute`] made or opened, if the record does not have it yet.
     fn data_key(&mut self) -> Option<DataKeyUse> {
@@ -58,18 +56,18 @@ pub(crate) trait Use: Send {
 }
 
 /// Whether an error is the fault of one item, so that the others may succeed.
-fn is_of_item(error: &ServiceError) -> bool {
+fn is_of_item(error: &KeystoreError) -> bool {
     matches!(
         error,
-        ServiceError::Ciphertext(_)
-            | ServiceError::MacInvalid { .. }
-            | ServiceError::SignatureInvalid { .. }
-            | ServiceError::Invalid { .. }
+        KeystoreError::Ciphertext(_)
+            | KeystoreError::MacInvalid { .. }
+            | KeystoreError::SignatureInvalid { .. }
+            | KeystoreError::Invalid { .. }
     )
 }
 
 /// Fails as a whole if an error is not the fault of one item.
-pub(super) fn check_common<T>(results: Results<T>) -> Result<Results<T>, ServiceError> {
+pub(super) fn check_common<T>(results: Computed<T>) -> Result<Computed<T>, KeystoreError> {
     let mut errors = results.iter().filter_map(|it| it.as_ref().err());
     match errors.find(|error| !is_of_item(error)) {
         Some(error) => Err(error.clone()),
@@ -77,7 +75,7 @@ pub(super) fn check_common<T>(results: Results<T>) -> Result<Results<T>, Service
     }
 }
 
-pub(super) fn all_failed<T>(error: &ServiceError, items: usize) -> Results<T> {
+fn all_failed<T>(error: &ServiceError, items: usize) -> Results<T> {
     (0..items).map(|_| Err(error.clone())).collect()
 }
 
@@ -85,7 +83,8 @@ pub(super) fn all_failed<T>(error: &ServiceError, items: usize) -> Results<T> {
 struct Withheld<U: Use> {
     work: U,
     permit: Option<U::Permit>,
-    results: Results<U::Made>,
+    /// An error is that of each item.
+    results: Result<Computed<U::Made>, ServiceError>,
 }
 
 /// A [`Withheld`] of any type. So the path of all uses compiles once, and cannot read a result.
@@ -104,7 +103,7 @@ pub(super) trait AnyUse: Send {
     ) -> Result<(), ServiceError>;
 
     /// Only after a decision that allows it.
-    async fn compute(&mut self, env: &Env, unsealed: &Unsealed) -> Result<(), ServiceError>;
+    async fn compute(&mut self, unsealed: &Unsealed) -> Result<(), ServiceError>;
 
     /// Completes the record, and counts the results. An error becomes the result of each item.
     fn conclude(&mut self, error: Option<ServiceError>, record: &mut UseRecord) -> Tally;
@@ -126,26 +125,26 @@ impl<U: Use> AnyUse for Withheld<U> {
         caller: &Caller,
         record: &mut UseRecord,
     ) -> Result<(), ServiceError> {
-        (self.permit, self.results) = (None, Vec::new());
+        (self.permit, self.results) = (None, Ok(Vec::new()));
         record.count = count(self.work.count());
         self.permit = Some(self.work.decide(state, caller, record)?);
         Ok(())
     }
 
-    async fn compute(&mut self, env: &Env, unsealed: &Unsealed) -> Result<(), ServiceError> {
+    async fn compute(&mut self, unsealed: &Unsealed) -> Result<(), ServiceError> {
         let permit = self.permit.as_ref().expect(PERMITTED);
-        self.results = check_common(self.work.compute(env, unsealed, permit).await?)?;
+        self.results = Ok(check_common(self.work.compute(unsealed, permit).await?)?);
         Ok(())
     }
 
     fn conclude(&mut self, error: Option<ServiceError>, record: &mut UseRecord) -> Tally {
         if let Some(error) = error {
-            self.results = all_failed(&error, self.work.count());
+            self.results = Err(error);
         }
         if let Some(data_key) = self.work.data_key() {
             record.data_key = Some(Box::new(data_key));
         }
-        Tally::of(&self.results)
+        Tally::of(&self.results, self.work.count())
     }
 }
 
@@ -209,7 +208,7 @@ impl NodeContext {
         let withhold = |work| Withheld {
             work,
             permit: None,
-            results: Vec::new(),
+            results: Ok(Vec::new()),
         };
         let mut uses: Vec<_> = uses.into_iter().map(withhold).collect();
         let running = uses.iter_mut().map(|it| Running::new(it)).collect();
@@ -219,9 +218,10 @@ impl NodeContext {
         let mut answers = Vec::new();
         for (it, (recorded, keyring)) in uses.into_iter().zip(ends) {
             let (first, permit) = (answers.len(), it.permit.as_ref());
-            let release = |made| answer(made, permit.expect(PERMITTED));
-            match recorded {
-                Ok(()) => answers.extend(it.results.into_iter().map(|made| made.map(release))),
+            let release =
+                |made: Result<_, KeystoreError>| Ok(answer(made?, permit.expect(PERMITTED)));
+            match recorded.and(it.results) {
+                Ok(results) => answers.extend(results.into_iter().map(release)),
                 Err(error) => answers.extend(all_failed(&error, it.work.count())),
             }
             let errors = answers[first..].iter().map(|it| it.as_ref().err());

@@ -2,14 +2,13 @@
 //! others can verify them.
 
 use super::decision::{Chosen, Named};
-use super::run::{Results, Use};
+use super::run::Use;
 use crate::callers::Caller;
 use crate::error::ServiceError;
-use crate::material::{Coded, Signed, Unsealed};
 use async_trait::async_trait;
 use conclave_core::{Algorithm, Direction, Operation, State, UseRecord};
 use conclave_crypto::sign::{Input, Scheme};
-use conclave_env::Env;
+use conclave_keystore::{Coded, Computed, KeystoreError, Signed, Unsealed};
 
 /// `M` is what a signature or code is made for, and `V` is the same with the signature or code.
 pub(crate) enum Task<M, V> {
@@ -34,7 +33,7 @@ impl<M, V> Task<M, V> {
 }
 
 /// A successful verification gives no bytes.
-fn no_bytes(verified: Results<()>) -> Results<Vec<u8>> {
+fn no_bytes(verified: Computed<()>) -> Computed<Vec<u8>> {
     let made = verified.into_iter().map(|it| it.map(|()| Vec::new()));
     made.collect()
 }
@@ -80,10 +79,9 @@ impl Use for Signatures<'_> {
 
     async fn compute(
         &mut self,
-        _: &Env,
         unsealed: &Unsealed,
         (chosen, scheme): &Self::Permit,
-    ) -> Result<Results<Vec<u8>>, ServiceError> {
+    ) -> Result<Computed<Vec<u8>>, KeystoreError> {
         let version = unsealed.ready(chosen.version_ref()).await?;
         match &self.task {
             Task::Make(inputs) => version.sign(*scheme, inputs).await,
@@ -128,10 +126,9 @@ impl Use for Codes<'_> {
 
     async fn compute(
         &mut self,
-        _: &Env,
         unsealed: &Unsealed,
         chosen: &Chosen,
-    ) -> Result<Results<Vec<u8>>, ServiceError> {
+    ) -> Result<Computed<Vec<u8>>, KeystoreError> {
         let version = unsealed.ready(chosen.version_ref()).await?;
         match &self.task {
             Task::Make(messages) => version.mac(messages).await,

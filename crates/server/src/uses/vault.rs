@@ -2,19 +2,18 @@
 //! that allows the use (docs/adr/0057).
 
 use super::decision::{Chosen, Named};
-use super::encrypt::{Plaintext, encrypt_all};
-use super::run::{ONE_EACH, Results, Use};
-use crate::callers::{Caller, parallel};
+use super::encrypt::encrypt_all;
+use super::run::{ONE_EACH, Use};
+use crate::callers::Caller;
 use crate::error::ServiceError;
 use crate::limits::RANDOM_NONCES_MAX;
-use crate::material::Unsealed;
 use async_trait::async_trait;
 use conclave_core::{
     Direction, EncryptionContext, Key, Level, Operation, Origin, State, UseRecord, sha256,
 };
 use conclave_crypto::SecretBytes;
 use conclave_crypto::vault::{HmacHash, Keying};
-use conclave_env::Env;
+use conclave_keystore::{Computed, KeystoreError, Plaintext, Unsealed};
 use conclave_proto::VAULT_CONTEXT;
 use conclave_proto::vault::{CIPHERTEXT_FORMAT, VAULT_FORMAT};
 
@@ -55,11 +54,11 @@ pub(super) fn hashed(context: &[u8]) -> EncryptionContext {
     EncryptionContext::new([pair].into()).expect("the pair is short")
 }
 
-pub(super) fn keying(origin: Origin, context: &[u8]) -> Result<Keying<'_>, ServiceError> {
+pub(super) fn keying(origin: Origin, context: &[u8]) -> Result<Keying<'_>, KeystoreError> {
     Ok(match origin {
         Origin::Own | Origin::Lent | Origin::Vault => Keying::Material,
         _ if context.is_empty() => {
-            return Err(ServiceError::invalid(
+            return Err(KeystoreError::invalid(
                 "context",
                 "missing 'context' for key derivation: the key is derived",
             ));
@@ -72,11 +71,11 @@ pub(super) fn keying(origin: Origin, context: &[u8]) -> Result<Keying<'_>, Servi
 pub(super) fn check_no_aad<'a>(
     mut all: impl Iterator<Item = &'a [u8]>,
     rule: &'static str,
-) -> Result<(), ServiceError> {
+) -> Result<(), KeystoreError> {
     if all.all(<[u8]>::is_empty) {
         Ok(())
     } else {
-        Err(ServiceError::invalid("aad", rule))
+        Err(KeystoreError::invalid("aad", rule))
     }
 }
 
@@ -130,15 +129,14 @@ fn decide(
 }
 
 async fn encrypt(
-    env: &Env,
     unsealed: &Unsealed,
     Permit { chosen, message }: &Permit,
     context: &[u8],
     items: &[Plaintext<'_>],
-) -> Result<Results<Vec<u8>>, ServiceError> {
+) -> Result<Computed<Vec<u8>>, KeystoreError> {
     let keying = keying(chosen.origin, context)?;
     if let Some(context) = message {
-        return encrypt_all(&*env.entropy, unsealed, chosen, context, items).await;
+        return encrypt_all(unsealed, chosen, context, items).await;
     }
     let (version, aads) = (
         unsealed.ready(chosen.version_ref()).await?,
@@ -146,23 +144,12 @@ async fn encrypt(
     );
     if chosen.algorithm.signing_rsa().is_some() {
         check_no_aad(aads, RSA_AAD)?;
-        return parallel::each_long(&chosen.asker, items, |it| {
-            version.encrypt_oaep(None, it.bytes)
-        })
-        .await;
+        return version.encrypt_with_rsa(items).await;
     }
     if chosen.origin == Origin::VaultConvergent {
         check_no_aad(aads, CONVERGENT_AAD)?;
     }
-    let cipher = version.vault_cipher(keying)?;
-    let drawn: Vec<_> = items.iter().map(|it| (it, env.entropy.draw())).collect();
-    let seal = |(item, random): &(&Plaintext<'_>, _)| {
-        cipher
-            .seal(random, item.bytes, item.aad)
-            .map_err(|error| ServiceError::invalid("plaintext", error))
-    };
-    let bytes = items.iter().map(|it| it.bytes.len() + it.aad.len()).sum();
-    parallel::each_message(&chosen.asker, &drawn, bytes, seal).await
+    version.encrypt_as_vault(keying, items).await
 }
 
 #[async_trait]
@@ -189,11 +176,10 @@ impl Use for EncryptAsVault<'_> {
 
     async fn compute(
         &mut self,
-        env: &Env,
         unsealed: &Unsealed,
         permit: &Permit,
-    ) -> Result<Results<Vec<u8>>, ServiceError> {
-        encrypt(env, unsealed, permit, self.context, &self.items).await
+    ) -> Result<Computed<Vec<u8>>, KeystoreError> {
+        encrypt(unsealed, permit, self.context, &self.items).await
     }
 }
 
@@ -218,16 +204,15 @@ impl Use for DataKeyAsVault<'_> {
 
     async fn compute(
         &mut self,
-        env: &Env,
         unsealed: &Unsealed,
         permit: &Permit,
-    ) -> Result<Results<Self::Made>, ServiceError> {
-        let data_key = unsealed.data_key(env, self.bytes).await?;
+    ) -> Result<Computed<Self::Made>, KeystoreError> {
+        let data_key = unsealed.data_key(self.bytes).await?;
         let item = Plaintext {
             bytes: data_key.expose(),
             aad: self.aad,
         };
-        let ciphertext = encrypt(env, unsealed, permit, self.context, &[item])
+        let ciphertext = encrypt(unsealed, permit, self.context, &[item])
             .await?
             .pop()
             .expect(ONE_EACH)?;
@@ -279,10 +264,9 @@ impl Use for HmacAsVault<'_> {
 
     async fn compute(
         &mut self,
-        _: &Env,
         unsealed: &Unsealed,
         (chosen, has_left_vault): &Self::Permit,
-    ) -> Result<Results<Vec<u8>>, ServiceError> {
+    ) -> Result<Computed<Vec<u8>>, KeystoreError> {
         let version = unsealed.ready(chosen.version_ref()).await?;
         version
             .vault_hmacs(self.hash, *has_left_vault, &self.items)

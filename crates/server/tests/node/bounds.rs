@@ -4,12 +4,12 @@ use crate::pair_hsm::{Draws, PairHsm};
 use crate::receiving::to_decrypt;
 use crate::sessions::encryption;
 use crate::world::{World, reason};
+use conclave_keystore::limits::{
+    HSM_CALLS_AHEAD, HSM_PLACES_EACH, HSM_PLACES_LONG, LONG_BATCHES_EACH,
+};
 use conclave_mem::MemStorage;
 use conclave_proto::v1 as wire;
-use conclave_server::limits::{
-    CALLS_IN_FLIGHT_MAX, HSM_CALLS_AHEAD, HSM_PLACES_EACH, HSM_PLACES_LONG, LONG_BATCHES_EACH,
-    MESSAGE_TIME_MAX, SESSION_USES_MAX,
-};
+use conclave_server::limits::{CALLS_IN_FLIGHT_MAX, MESSAGE_TIME_MAX, SESSION_USES_MAX};
 use futures::StreamExt as _;
 use futures::future::join_all;
 use std::sync::Arc;

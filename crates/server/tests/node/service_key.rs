@@ -12,6 +12,7 @@ use conclave_crypto::{
     audit, decrypt_with, kwp, root, share, wrap,
 };
 use conclave_proto::v1 as wire;
+use conclave_server::ServiceError;
 use std::time::Duration;
 use tonic::Status;
 
@@ -191,7 +192,7 @@ async fn the_integrity_key_does_not_pass_for_a_new_kek() {
         .unwrap();
     for custody in [forged, as_old] {
         let refused = keys.follow(&custody, kek).await.unwrap_err();
-        assert_eq!(refused.reason(), "MATERIAL_TAMPERED");
+        assert_eq!(ServiceError::from(refused).reason(), "MATERIAL_TAMPERED");
     }
 }
 

@@ -9,6 +9,7 @@ use conclave_core::{ClusterId, Level, NodeId, PrincipalName, TimeMs};
 use conclave_crypto::ShareFile;
 use conclave_env::{Env, Expect, Hsm, Network as _, RemoteIdentity, StoreError};
 use conclave_hsm::SoftwareHsm;
+use conclave_keystore::Keystore;
 use conclave_mem::{MemClock, MemEntropy, MemNetwork, MemStorage};
 use conclave_proto::v1::access_service_client::AccessServiceClient;
 use conclave_proto::v1::audit_service_client::AuditServiceClient;
@@ -217,14 +218,15 @@ impl World {
             entropy: Arc::new(MemEntropy::new(self.id << 32 | self.starts)),
             network: Arc::new(self.network.clone()),
             storage: Arc::new(self.storage.clone()),
-            hsm: self.front.clone(),
+            hsm: self.front.clone().into(),
         };
+        let keystore = Keystore::new(self.front.clone(), env.entropy.clone());
         let config = Config {
             level: self.level,
             keys: self.keys.clone(),
             ..config(self.id, self.nodes)
         };
-        self.node = Some(Node::start(env, config).await.unwrap());
+        self.node = Some(Node::start(env, keystore, config).await.unwrap());
         let mut custody = self.custody("admin");
         eventually("the cluster is formed", async || {
             let cancel = wire::CancelRequest {

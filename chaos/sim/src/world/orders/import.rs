@@ -9,7 +9,8 @@ use conclave_core::{
 };
 use conclave_crypto::PrivateMaterial;
 use conclave_env::{Remote, RemoteIdentity};
-use conclave_server::{NodeContext, VersionPlace};
+use conclave_keystore::VersionPlace;
+use conclave_server::NodeContext;
 use std::sync::Arc;
 
 /// The material of all lent keys. No disk may ever have it in clear.
@@ -36,9 +37,8 @@ pub(crate) async fn import(node: Arc<NodeContext>, name: KeyName, what: Import) 
         Import::Version => ("admin", next.version, node.env.entropy.draw()),
     };
     let place = VersionPlace { version, ..next };
-    let wrap = |bytes: &[u8]| {
-        anyhow::Ok(keys.take_in(&node.env, place, &PrivateMaterial::from_slice(bytes)?)?)
-    };
+    let wrap =
+        |bytes: &[u8]| anyhow::Ok(keys.take_in(place, &PrivateMaterial::from_slice(bytes)?)?);
     let write = async |change| {
         let mut request = tonic::Request::new(conclave_client::v1::ImportKeyRequest::default());
         let caller = RemoteIdentity::Principal(PrincipalName::new(principal)?);

@@ -139,7 +139,7 @@ impl Cluster {
             entropy: Arc::new(MemEntropy::new(id)),
             network: Arc::new(self.wires.of(NodeId(id))),
             storage: self.storage(id),
-            hsm: Arc::new(conclave_mem::seeded_hsm(id)),
+            hsm: Arc::new(conclave_mem::seeded_hsm(id)).into(),
             archive: self.archives.get(&id).map(|it| Arc::new(it.clone()) as _),
         }
     }

@@ -8,10 +8,10 @@ use crate::{hsm, setup};
 use anyhow::{Context as _, bail, ensure};
 use clap::{Args, ValueEnum};
 use conclave_core::Protection;
-use conclave_env::{Env, Hsm};
+use conclave_env::Hsm;
 use conclave_hsm::{Escape, Model, Owner, Pkcs11Config, Pkcs11Hsm, Report};
+use conclave_keystore::{KeystoreError, Rehearsal};
 use conclave_server::config::{self, Config, Residency, TlsKey};
-use conclave_server::{Rehearsal, ServiceError};
 use conclave_storage::RocksStorage;
 use serde::Serialize;
 use speed::Speed;
@@ -152,10 +152,10 @@ async fn start(
     subject: Subject<'_>,
     scratch: &Path,
     findings: &mut Findings,
-) -> anyhow::Result<Env> {
+) -> anyhow::Result<Arc<dyn Hsm>> {
     let (config, _) = subject;
     let Some(token) = open(config, scratch).await? else {
-        return checked_env(hsm::open(config).await?, subject, findings).await;
+        return with_checked_env(hsm::load(config)?, subject, findings).await;
     };
     if findings.device.is_none() {
         findings.device = Some(token.report().await?);
@@ -166,21 +166,22 @@ async fn start(
             Err(error) => findings.why_no_tls_key = Some(error.to_string()),
         }
     }
-    checked_env(token, subject, findings).await
+    with_checked_env(token, subject, findings).await
 }
 
-async fn checked_env(
+async fn with_checked_env(
     hsm: Arc<dyn Hsm>,
     (config, has_certificate): Subject<'_>,
     findings: &mut Findings,
-) -> anyhow::Result<Env> {
-    if !has_certificate {
-        return env_on(Arc::new(NoNetwork), hsm, config);
+) -> anyhow::Result<Arc<dyn Hsm>> {
+    let control = hsm.clone().into();
+    if has_certificate {
+        let network = network::open(&control, config, false).await?;
+        findings.key_fingerprint = Some(network::key_fingerprint(&network));
+        network.check_own_certificate()?;
     }
-    let network = network::open(&hsm, config, false).await?;
-    findings.key_fingerprint = Some(network::key_fingerprint(&network));
-    network.check_own_certificate()?;
-    env_on(network, hsm, config)
+    env_on(Arc::new(NoNetwork), control, config)?;
+    Ok(hsm)
 }
 
 async fn rehearse(
@@ -192,25 +193,25 @@ async fn rehearse(
     setup::check_ports(config)?;
     setup::check_data_dir(&config.data_dir)?;
     conclave_raft::check_format(&RocksStorage::new(&config.data_dir), config.level)?;
-    let mut env = start(subject, scratch, findings).await?;
+    let mut device = start(subject, scratch, findings).await?;
     if matches!(config.hsm, config::Hsm::None) {
         return Ok(());
     }
     let is_resident =
         matches!(&config.hsm, config::Hsm::Pkcs11(it) if it.residency == Residency::Token);
-    let held = Rehearsal::hold(&env).await;
+    let held = Rehearsal::hold(&hsm::keystore(device.clone())).await;
     findings.ceremony = Some(held.is_ok());
     let mut outcome = Ok(());
     match held {
         Err(error) => outcome = Err(error).context("a ceremony would fail"),
         Ok(rehearsal) => {
-            findings.note_keys(&rehearsal, &env).await;
-            findings.note_speed(&env).await;
+            findings.note_keys(&rehearsal).await;
+            findings.note_speed(&*device).await;
             let custody = rehearsal.stop();
             if is_resident {
-                drop(env);
-                env = start(subject, scratch, findings).await?;
-                let resumed = Rehearsal::resume(&env, &custody).await;
+                drop(device);
+                device = start(subject, scratch, findings).await?;
+                let resumed = Rehearsal::resume(&hsm::keystore(device.clone()), &custody).await;
                 findings.restart_without_custodians = Some(resumed.is_ok());
                 outcome = resumed.context(
                     "a restart would need the custodians, although hsm.residency is token",
@@ -218,7 +219,7 @@ async fn rehearse(
             }
         }
     }
-    let cleared = env.hsm.clear().await;
+    let cleared = device.clear().await;
     outcome?;
     cleared.context("sealing would leave keys in the HSM")?;
     ensure!(
@@ -229,8 +230,8 @@ async fn rehearse(
 }
 
 impl Findings {
-    async fn note_keys(&mut self, rehearsal: &Rehearsal, env: &Env) {
-        for (algorithm, protection, tried) in rehearsal.use_keys(env, self.is_thorough).await {
+    async fn note_keys(&mut self, rehearsal: &Rehearsal) {
+        for (algorithm, protection, tried) in rehearsal.use_keys(self.is_thorough).await {
             let works = tried.is_ok();
             match protection {
                 Protection::Software => {
@@ -239,7 +240,7 @@ impl Findings {
                 Protection::Hsm => self.hsm_keys = Some(works || self.hsm_keys == Some(true)),
             }
             let why = tried.err().map(|error| {
-                let is_lacking = matches!(error, ServiceError::NotOffered { .. });
+                let is_lacking = matches!(error, KeystoreError::NotOffered { .. });
                 if is_lacking {
                     "the device does not offer it".to_owned()
                 } else {
@@ -255,11 +256,11 @@ impl Findings {
         }
     }
 
-    async fn note_speed(&mut self, env: &Env) {
+    async fn note_speed(&mut self, device: &dyn Hsm) {
         if let Some(Report { sessions, .. }) = self.device
             && self.is_thorough
-            && env.hsm.keeps_keys()
-            && let Err(error) = self.speed.measure_uses(&*env.hsm, sessions).await
+            && device.keeps_keys()
+            && let Err(error) = self.speed.measure_uses(device, sessions).await
         {
             tracing::warn!(%error, "the speed of keys of protection HSM is not known");
         }

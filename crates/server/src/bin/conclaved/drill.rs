@@ -1,12 +1,12 @@
 //! `conclaved drill`.
 
+use crate::hsm;
 use crate::network::NoNetwork;
 use crate::restore::OriginArgs;
 use anyhow::{Result, ensure};
 use conclave_core::members::Member;
 use conclave_env::Env;
 use conclave_env::os::{OsClock, OsEntropy};
-use conclave_hsm::SoftwareHsm;
 use conclave_raft::Agreement;
 use conclave_server::Node;
 use conclave_server::config::Config;
@@ -48,15 +48,21 @@ pub(crate) async fn drill(args: &OriginArgs) -> Result<()> {
         "cluster = {{ id = '{}', may_be_alone = true }}\nnode.data_dir = ''\nhsm.kind = 'software'\ntls = {{ ca = '', cert = '', key = '' }}",
         place.cluster
     );
+    let keystore = hsm::keystore(hsm::in_process());
     let env = Env {
         clock: Arc::new(OsClock),
-        hsm: Arc::new(SoftwareHsm::new(entropy.clone())),
+        hsm: keystore.hsm_control(),
         entropy,
         network: Arc::new(NoNetwork),
         storage,
         archive: None,
     };
-    let node = Node::start(env, Config::parse_with(&text, dir.path(), Some(place))?).await?;
+    let node = Node::start(
+        env,
+        keystore,
+        Config::parse_with(&text, dir.path(), Some(place))?,
+    )
+    .await?;
     // For this, the node must lead, and commit an entry.
     let agreement = node
         .context()

@@ -5,7 +5,7 @@ use crate::template::config_text;
 use crate::{check, hsm, network};
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use clap::{Args, ValueEnum};
-use conclave_env::{Audience, Hsm, Network as _, RemoteIdentity};
+use conclave_env::{Audience, HsmControl, Network as _, RemoteIdentity};
 use conclave_pki::{
     Certificate, Invitation, Invitee, NodeTerms, PkiError, Signer, Terms, bundle, files, pem,
     site_certificate,
@@ -157,7 +157,7 @@ fn join_file(terms: &Terms, own: &NodeTerms, path: &Path) -> Result<Option<JoinF
 }
 
 /// Returns at once if the node has its certificate.
-pub(crate) async fn wait_for_authority(hsm: &Arc<dyn Hsm>, config: &Config) -> Result<()> {
+pub(crate) async fn wait_for_authority(hsm: &HsmControl, config: &Config) -> Result<()> {
     let Some(managed) = config.managed_files() else {
         return Ok(());
     };

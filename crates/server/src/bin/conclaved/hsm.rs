@@ -1,9 +1,10 @@
-//! Opens the HSM that the configuration names.
+//! Opens the HSM that the configuration names. In a node, only the keystore gets it.
 
 use anyhow::Context as _;
 use conclave_env::os::OsEntropy;
-use conclave_env::{Hsm, HsmError};
+use conclave_env::{Hsm, HsmControl, HsmError};
 use conclave_hsm::{Import, Owner, Pin, Pkcs11Config, Pkcs11Hsm, Residency, SoftwareHsm};
+use conclave_keystore::Keystore;
 use conclave_server::config::{self, Config, TlsKey};
 use conclave_server::limits::{HSM_CHECK_INTERVAL, HSM_QUEUE_MAX, HSM_START_MAX};
 use std::sync::Arc;
@@ -22,19 +23,19 @@ pub(crate) fn is_of_pin(error: &anyhow::Error) -> bool {
 }
 
 /// Fails if the HSM is away.
-pub(crate) async fn open(config: &Config) -> anyhow::Result<Arc<dyn Hsm>> {
+pub(crate) async fn open(config: &Config) -> anyhow::Result<HsmControl> {
     let hsm = load(config)?;
     reach(&*hsm, config).await?;
-    Ok(hsm)
+    Ok(hsm.into())
 }
 
 /// A node starts without its HSM, so that it can vote. If the key of its certificate is there, it must wait.
-pub(crate) async fn open_for_node(config: &Config) -> anyhow::Result<Arc<dyn Hsm>> {
+pub(crate) async fn open_for_node(config: &Config) -> anyhow::Result<Keystore> {
     let hsm = load(config)?;
     let mut said = String::new();
     loop {
         let why = match timeout(HSM_START_MAX, reach(&*hsm, config)).await {
-            Ok(Ok(())) => return Ok(hsm),
+            Ok(Ok(())) => return Ok(keystore(hsm)),
             Ok(Err(error))
                 if is_of_pin(&error)
                     || matches!(error.downcast_ref(), Some(HsmError::Unsupported { .. })) =>
@@ -49,7 +50,7 @@ pub(crate) async fn open_for_node(config: &Config) -> anyhow::Result<Arc<dyn Hsm
                 why,
                 "this node starts without its HSM, and is sealed until the HSM answers"
             );
-            return Ok(hsm);
+            return Ok(keystore(hsm));
         }
         if why != said {
             tracing::warn!(
@@ -76,7 +77,15 @@ pub(crate) async fn reach(hsm: &dyn Hsm, config: &Config) -> anyhow::Result<()> 
     }
 }
 
-fn load(config: &Config) -> anyhow::Result<Arc<dyn Hsm>> {
+pub(crate) fn keystore(hsm: Arc<dyn Hsm>) -> Keystore {
+    Keystore::new(hsm, Arc::new(OsEntropy::new()))
+}
+
+pub(crate) fn in_process() -> Arc<dyn Hsm> {
+    Arc::new(SoftwareHsm::new(Arc::new(OsEntropy::new())))
+}
+
+pub(crate) fn load(config: &Config) -> anyhow::Result<Arc<dyn Hsm>> {
     if let Some(config) = pkcs11_config(config)? {
         return Ok(Arc::new(Pkcs11Hsm::load(config)?));
     }
@@ -86,7 +95,7 @@ fn load(config: &Config) -> anyhow::Result<Arc<dyn Hsm>> {
             "hsm.kind is software: every key is in this process's memory, and no hardware protects it"
         );
     }
-    Ok(Arc::new(SoftwareHsm::new(Arc::new(OsEntropy::new()))))
+    Ok(in_process())
 }
 
 /// `None` for the HSM in the process.

@@ -233,11 +233,12 @@ async fn run(config: Config) -> anyhow::Result<()> {
     let mut hang_up = signal(SignalKind::hangup())?;
     // First, because the data directory explains why the certificates of the first release are refused.
     conclave_raft::check_format(&RocksStorage::new(&config.data_dir), config.level)?;
-    let hsm = tokio::select! {
-        biased;
-        () = &mut stop => return Ok(()),
-        hsm = hsm::open_for_node(&config) => hsm?,
+    let keystore = tokio::select! {
+            biased;
+            () = &mut stop => return Ok(()),
+            keystore = hsm::open_for_node(&config) => keystore?,
     };
+    let hsm = keystore.hsm_control();
     tokio::select! {
         biased;
         () = &mut stop => return Ok(()),
@@ -249,7 +250,7 @@ async fn run(config: Config) -> anyhow::Result<()> {
              HSM (manual: Set up a cluster)"
         );
     }
-    let running = Running::start(hsm, config).await?;
+    let running = Running::start(keystore, config).await?;
     let reloads = async {
         while hang_up.recv().await.is_some() {
             // A refusal is in the log.

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, bail, ensure};
 use conclave_core::members::{Addresses, Member};
-use conclave_env::{Audience, Expect, Hsm, Incoming, Io, Network, RemoteIdentity};
+use conclave_env::{Audience, Expect, HsmControl, Incoming, Io, Network, RemoteIdentity};
 use conclave_pki::{Certificate, fingerprint};
 use conclave_server::config::{Config, ManagedFiles, TlsKey};
 use conclave_tls::{CertificateKey, PrivateKey, Site, TlsFiles, TlsNetwork};
@@ -13,7 +13,7 @@ use std::sync::Arc;
 pub(crate) struct NoNetwork;
 
 pub(crate) async fn open(
-    hsm: &Arc<dyn Hsm>,
+    hsm: &HsmControl,
     config: &Config,
     may_have_ended: bool,
 ) -> Result<Arc<TlsNetwork>> {
@@ -39,7 +39,7 @@ pub(crate) fn key_fingerprint(network: &TlsNetwork) -> String {
     fingerprint(own.public_key())
 }
 
-pub(crate) async fn files(hsm: &Arc<dyn Hsm>, config: &Config) -> Result<TlsFiles> {
+pub(crate) async fn files(hsm: &HsmControl, config: &Config) -> Result<TlsFiles> {
     let tls = config.tls.clone();
     let list = ManagedFiles::of(&config.data_dir).crl();
     ensure!(

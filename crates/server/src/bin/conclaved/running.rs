@@ -6,7 +6,8 @@ use crate::reload::Reloader;
 use anyhow::{Context as _, Result};
 use conclave_backup::{ArchiveReader, NO_SYSTEM_AUTHORITIES};
 use conclave_env::os::{OsClock, OsEntropy};
-use conclave_env::{Archive, Env, Hsm, Network};
+use conclave_env::{Archive, Env, HsmControl, Network};
+use conclave_keystore::Keystore;
 use conclave_server::limits::{PORTS_LOOK_INTERVAL, TRACES_DEADLINE, TRACES_INTERVAL};
 use conclave_server::{Config, Node, NodeContext, config};
 use conclave_storage::RocksStorage;
@@ -26,7 +27,8 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    pub(crate) async fn start(hsm: Arc<dyn Hsm>, config: Config) -> Result<Self> {
+    pub(crate) async fn start(keystore: Keystore, config: Config) -> Result<Self> {
+        let hsm = keystore.hsm_control();
         // The authority can renew only the certificate of a node that runs.
         let network = network::open(&hsm, &config, config.tls.managed).await?;
         if let Err(error) = network.check_own_certificate() {
@@ -50,7 +52,10 @@ impl Running {
             slot.get_or_init(|| Arc::new(Reloader::new(context, of_host, probes)))
                 .clone() as _
         });
-        let (node, mut tasks) = (Node::start_in(env, config, host).await?, JoinSet::new());
+        let (node, mut tasks) = (
+            Node::start_in(env, keystore, config, host).await?,
+            JoinSet::new(),
+        );
         tasks.spawn(follow_address(node.context().clone(), network));
         if let Some((client, url)) = collector {
             tasks.spawn(send_traces(node.context().clone(), client, url));
@@ -73,7 +78,7 @@ impl Running {
     }
 }
 
-pub(crate) fn env_on(network: Arc<dyn Network>, hsm: Arc<dyn Hsm>, config: &Config) -> Result<Env> {
+pub(crate) fn env_on(network: Arc<dyn Network>, hsm: HsmControl, config: &Config) -> Result<Env> {
     Ok(Env {
         archive: config.archive.as_ref().map(open_archive).transpose()?,
         clock: Arc::new(OsClock),

@@ -6,22 +6,20 @@ mod notice;
 mod pair;
 pub(crate) mod second_site;
 
-pub(crate) use home_line::HomeLine;
-pub(crate) use notice::Notice;
-
 use super::NodeContext;
 use crate::callers::Caller;
 use crate::error::ServiceError;
 use crate::limits::REGIONS_LOOK_PAUSE;
-use crate::material::Unsealed;
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{Home, Lease, Offer, Share, Timer};
 use conclave_core::{
     ClusterId, Feature, KeyringName, Later, Operation, Refusal, Revision, State, TimeMs, UptimeMs,
     UseRecord,
 };
-use conclave_crypto::link::RegionKeys;
+use conclave_keystore::{LinkKeys, Unsealed};
 use conclave_raft::Replica;
+pub(crate) use home_line::HomeLine;
+pub(crate) use notice::Notice;
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -132,7 +130,7 @@ impl NodeContext {
         &self,
         state: &State,
         unsealed: &Unsealed,
-    ) -> Result<(Offer, Arc<RegionKeys>), ServiceError> {
+    ) -> Result<(Offer, Arc<LinkKeys>), ServiceError> {
         let home = state
             .regions()
             .home()
@@ -150,7 +148,7 @@ impl NodeContext {
         state: &State,
         unsealed: &Unsealed,
         (home, salt): (ClusterId, Revision),
-    ) -> Result<(Offer, Arc<RegionKeys>), ServiceError> {
+    ) -> Result<(Offer, Arc<LinkKeys>), ServiceError> {
         self.check_service_key(state, unsealed)?;
         let keys = unsealed.region_keys(salt, self.config.incarnation)?;
         let offer = Offer {

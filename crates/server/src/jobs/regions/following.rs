@@ -8,13 +8,13 @@ use crate::error::ServiceError;
 use crate::limits::{
     KEYS_EXAMINED_FOR_USES, LINK_COMMIT_PATIENCE, LINK_ENTRY_BYTES, LINK_STALLED_AFTER,
 };
-use crate::material::LogToSign;
 use conclave_core::limits::USES_REPORTED_MAX;
 use conclave_core::regions::{Grants, Home, Lease, LinkEvent, Reply, Request, Update};
 use conclave_core::{
     Body, ClusterId, Command, KeyId, KeyName, Outcome, Refusal, Revision, State, TimeMs, UptimeMs,
     VersionNumber,
 };
+use conclave_keystore::LogToSign;
 use conclave_proto::peer::v1::RenewRequest;
 use conclave_raft::{Replica, Role};
 use futures::FutureExt as _;
@@ -300,11 +300,7 @@ async fn receive(
     {
         let unsealed = context.unsealed()?;
         let keys = unsealed.region_keys(home.salt(), context.config.incarnation)?;
-        unsealed.unwrap_reply(
-            &*context.env.entropy,
-            &mut reply,
-            (&keys, home.cluster, home.first()),
-        )?;
+        unsealed.unwrap_reply(&mut reply, &keys, home.cluster, home.first())?;
     }
     // If the copy has changed, `apply` refuses these updates.
     let mut left = replica

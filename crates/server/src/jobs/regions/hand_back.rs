@@ -10,6 +10,7 @@ use conclave_core::regions::{
     Cursor, Decision, HandBack, Home, LinkEvent, PossessionProof, Reply, Update,
 };
 use conclave_core::{Body, Command, KeyId, KeyringName, Later, Revision};
+use conclave_keystore::exits;
 use conclave_proto::peer::v1::HandBackReply;
 use conclave_raft::Replica;
 use futures::FutureExt as _;
@@ -162,7 +163,7 @@ impl<'a> Pass<'a> {
         unsealed
             .check_decided(&custody, decision, signatures)
             .await?;
-        unsealed.wrap_items(&*self.context.env.entropy, &mut wrapped, &receiving_key)?;
+        exits::hand_back(&unsealed, &mut wrapped, &receiving_key)?;
         drop(unsealed);
         self.send(keyring, wrapped.updates, wrapped.encapsulated)
             .await?;

@@ -10,7 +10,7 @@ use conclave_core::ClusterId;
 use conclave_core::custody::HsmExchange;
 use conclave_core::limits::TEXT_BYTES_MAX;
 use conclave_core::regions::{Answer, Home, Reply, Request, authority_digests};
-use conclave_crypto::link::RegionKeys;
+use conclave_keystore::{KeystoreError, LinkKeys};
 use conclave_proto::peer::v1::link_service_client::LinkServiceClient;
 use conclave_proto::peer::v1::{HandBackReply, RenewRequest};
 use hyper_util::rt::TokioIo;
@@ -126,12 +126,12 @@ pub(crate) async fn channel_to_home(
 
 /// `message` is what the region signs for the request.
 pub(super) fn signed_request(
-    keys: &RegionKeys,
+    keys: &LinkKeys,
     home: &Home,
     request: Vec<u8>,
     message: &[u8],
 ) -> Result<RenewRequest, ServiceError> {
-    let sign = |message: &[u8]| keys.sign(message).map_err(ServiceError::KeyNotMade);
+    let sign = |message: &[u8]| keys.sign(message).map_err(KeystoreError::KeyNotMade);
     let mut authorities = home.later.vouched_authorities.clone();
     if authorities.is_empty() {
         // The region began to follow below level 4.
@@ -159,6 +159,12 @@ impl From<String> for Problem {
 impl From<ServiceError> for Problem {
     fn from(error: ServiceError) -> Self {
         error.to_string().into()
+    }
+}
+
+impl From<KeystoreError> for Problem {
+    fn from(error: KeystoreError) -> Self {
+        ServiceError::from(error).into()
     }
 }
 

@@ -176,7 +176,7 @@ impl AccessApi {
         replica.with_state(|state| self.0.check_service_key(state, &unsealed))?;
         let _turn = unsealed.turn_at_hsm(&caller.asker(), 1).await?;
         let holder = (&principal, scope.keyring());
-        let (id, mut credential) = unsealed.draw_credential(&self.0.env, holder).await?;
+        let (id, mut credential) = unsealed.draw_credential(holder).await?;
         let rule = Rule::of_identity(Some(principal), Identity::Credential { id, scope, until })
             .to_string();
         rule.parse::<Rule>().map_err(|_| bad_end())?;

@@ -3,8 +3,6 @@
 mod entries;
 mod proofs;
 
-pub(super) use proofs::prove_in;
-
 use super::convert;
 use super::page::Page;
 use crate::admission::Certified;
@@ -12,13 +10,14 @@ use crate::callers::{Asker, Caller};
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::limits::{DEADLINE_DEFAULT, RECORDS_EXAMINED_PER_PAGE, TAIL_POLL};
-use crate::material::LogToSign;
 use crate::services::frames::frames;
 use conclave_core::limits::FORGOTTEN_RECORDS_MAX;
 use conclave_core::refusal::Malformation;
 use conclave_core::{Act, AuditSequence, Change, Refusal, Target};
+use conclave_keystore::LogToSign;
 use conclave_proto::v1 as wire;
 use conclave_raft::Replica;
+pub(super) use proofs::prove_in;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio::time::Instant;

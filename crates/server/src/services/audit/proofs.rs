@@ -3,9 +3,9 @@
 use super::entries::{self, damaged};
 use crate::error::ServiceError;
 use crate::limits::PROOFS_MAX;
-use crate::material::{LogToSign, Unsealed};
 use conclave_core::AuditSequence;
 use conclave_core::audit::root_by_path;
+use conclave_keystore::{LogToSign, Unsealed};
 use conclave_proto::v1 as wire;
 use conclave_raft::Replica;
 

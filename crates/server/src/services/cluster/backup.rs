@@ -7,10 +7,10 @@ use crate::callers::{Caller, parallel};
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::limits::{BACKUP_PIECES_AHEAD, BACKUP_SILENCE_MAX, DEADLINE_DEFAULT};
-use crate::material::LogToSign;
 use conclave_backup::{Manifest, Packer, SETTINGS_ROW};
 use conclave_core::custody::{Backup, BackupStep};
 use conclave_core::{Act, Change, Feature, Refusal, State, Table, Target};
+use conclave_keystore::LogToSign;
 use conclave_proto::v1::{
     BackupPiece, ConfirmBackupRequest, ConfirmBackupResponse, TakeBackupRequest,
 };

@@ -5,7 +5,6 @@ use crate::callers::Caller;
 use crate::commit::commit;
 use crate::error::ServiceError;
 use crate::limits::BACKUP_IDENTITY_SETS_MAX;
-use crate::material::LogToSign;
 use conclave_core::custody::BackupStep;
 use conclave_core::limits::{
     BACKUP_JOB_LEASE_MS, BACKUP_PROBLEM_BYTES_MAX, LEFTOVERS_MAX, PLACE_NAME_BYTES_MAX,
@@ -15,6 +14,7 @@ use conclave_core::places::{BackupJob, Destination, Leftover, RepositoryErasure,
 use conclave_core::{
     Act, Body, Change, Command, Feature, JobId, Later, Outcome, PlaceId, Revision, Target, TimeMs,
 };
+use conclave_keystore::{LogToSign, exits};
 use conclave_proto::v1 as wire;
 
 impl ClusterApi {
@@ -38,7 +38,7 @@ impl ClusterApi {
         keys.check_audit_key(&log)?;
         Ok(wire::BackupIdentity {
             set_id: sets.first().ok_or(ServiceError::NoCustody)?.0.into(),
-            identities: keys.backup_identities(&sets).expose().to_vec(),
+            identities: exits::backup_identities(&keys, &sets).expose().to_vec(),
         })
     }
 

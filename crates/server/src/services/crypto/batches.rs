@@ -82,7 +82,7 @@ impl CryptoApi {
         items: usize,
     ) -> Result<Turn, ServiceError> {
         if (1..=BATCH_ITEMS_MAX).contains(&items) {
-            return self.0.items.take(&caller.asker(), items).await;
+            return Ok(self.0.items.take(&caller.asker(), items).await?);
         }
         let rule = format!("1 to {BATCH_ITEMS_MAX} items a call, {items} were given");
         Err(ServiceError::invalid("items", rule))

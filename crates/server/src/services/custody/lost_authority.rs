@@ -89,7 +89,8 @@ impl NodeContext {
             // The node is about to get the keys of a rekey.
             return Err(ServiceError::Contended);
         }
-        keys.check_signers(custody).await.map(drop)
+        keys.check_signers(custody).await?;
+        Ok(())
     }
 }
 

@@ -1,14 +1,13 @@
 //! Tells a caller about this node's seal, the custodians, and the handover under way.
 
 use crate::context::NodeContext;
-use crate::material::Attempt;
 use crate::time::timestamp;
 use conclave_core::custody::{Handover, HandoverKind, HsmCard, OldSet};
 use conclave_core::{
     ClusterId, Custodian, Feature, Fingerprint, PrincipalName, SetId, State, TimeMs,
 };
+use conclave_keystore::ShareSlot;
 use conclave_proto::v1 as wire;
-use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use tokio::time::Instant;
 
@@ -113,9 +112,8 @@ fn replicated(context: &NodeContext, state: &State, caller: &PrincipalName) -> w
 fn hsm_keks(context: &NodeContext, state: &State, set: SetId) -> Option<wire::HsmKeks> {
     let (keks, unsealed) = (state.custodians().hsm_keks(), context.unsealed().ok());
     let receiver = unsealed.as_ref().and_then(|it| it.hsm_receiver());
-    let is_missing = |name: &&Fingerprint| {
-        (unsealed.as_ref()).is_some_and(|it| it.hsm_kek_named(Some(**name)).is_err())
-    };
+    let is_missing =
+        |name: &&Fingerprint| (unsealed.as_ref()).is_some_and(|keys| !keys.has_hsm_kek(**name));
     let ours: BTreeSet<_> = keks.all().collect();
     let has_ours = |theirs: &BTreeSet<Fingerprint>| keks.own.is_some() && ours.is_subset(theirs);
     let site = |(cluster, card): (ClusterId, &HsmCard)| {
@@ -230,18 +228,17 @@ fn handover(context: &NodeContext, it: &Handover, caller: &PrincipalName) -> wir
 
 pub(crate) fn attempt(
     context: &NodeContext,
-    slot: &Mutex<Option<Attempt>>,
+    slot: &ShareSlot,
     set: SetId,
 ) -> Option<wire::UnsealAttempt> {
-    let slot = slot.lock();
-    let attempt = slot.as_ref().filter(|attempt| attempt.is_current(set))?;
+    let attempt = slot.under_way().filter(|attempt| attempt.is_current(set))?;
     let left = attempt
         .expires_at()
         .saturating_duration_since(Instant::now());
     let left_ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
     Some(wire::UnsealAttempt {
         attempt_id: attempt.id.as_bytes().to_vec(),
-        submitted_by: attempt.shares.keys().map(ToString::to_string).collect(),
+        submitted_by: attempt.custodians.iter().map(ToString::to_string).collect(),
         expires_at: Some(timestamp(TimeMs(
             context.env.clock.now().0.saturating_add(left_ms),
         ))),

@@ -3,7 +3,9 @@
 use super::KeyApi;
 use crate::callers::Caller;
 use crate::error::ServiceError;
+use crate::uses::Chosen;
 use conclave_core::{Act, Denial, ImportJobId, Protection, Refusal, VersionNumber};
+use conclave_keystore::Imported;
 use conclave_proto::v1::{self as wire, ReadConsistency::Linearizable};
 
 impl KeyApi {
@@ -19,7 +21,7 @@ impl KeyApi {
             VersionNumber(asked.version),
             context.read(caller, Linearizable).await?,
         );
-        let (job, info, version, shown) = replica.with_state(|state| {
+        let (job, protection, ours, shown) = replica.with_state(|state| {
             for act in [Act::ImportKey, Act::ReadKey] {
                 caller.may(state, act, state.keys().target(&name))?;
             }
@@ -35,21 +37,18 @@ impl KeyApi {
                 .keys()
                 .get(&name)
                 .ok_or_else(|| Refusal::KeyNotFound(name.clone()))?;
-            let version = key
-                .versions
-                .get(number)
-                .ok_or_else(|| Refusal::VersionNotFound {
-                    name: name.clone(),
-                    version: number,
-                })?;
+            if key.versions.get(number).is_none() {
+                let (name, version) = (name.clone(), number);
+                return Err(Refusal::VersionNotFound { name, version }.into());
+            }
             Ok::<_, ServiceError>((
                 job.clone(),
-                key.info.clone(),
-                version.clone(),
+                key.info.protection,
+                Chosen::of_version(key, number, caller.deadline),
                 Self::shown(state, key),
             ))
         })?;
-        if [job.protection, info.protection].contains(&Protection::Hsm) {
+        if [job.protection, protection].contains(&Protection::Hsm) {
             return Err(ServiceError::invalid(
                 "same_as",
                 "the key and the job need protection SOFTWARE",
@@ -57,19 +56,17 @@ impl KeyApi {
         }
         self.check_not_ended(caller, id).await?;
         let private = job.wrapped.as_ref().ok_or(Refusal::ImportJobUsed(id))?;
-        let stored = version
-            .wrapped
-            .as_ref()
-            .ok_or_else(|| Denial::NoMaterial(name.clone()))?;
+        let ours = ours.ok_or_else(|| Denial::NoMaterial(name.clone()))?;
+        let theirs = Imported {
+            id,
+            job: &job,
+            private,
+            wrapped,
+            has_aes_key: true,
+            asker: &caller.asker(),
+        };
         let unsealed = context.unsealed()?;
-        let given = unsealed
-            .open_import((id, &job), private, (wrapped, true), &caller.asker())
-            .await?;
-        let given = given.ok_or_else(|| ServiceError::WrappedKeyInvalid {
-            algorithm: info.algorithm.as_str(),
-            takes: conclave_crypto::import::takes(info.algorithm, info.protection),
-        })?;
-        if !unsealed.is_same((&info, number), (stored, version.public.as_deref()), given)? {
+        if !unsealed.is_same(theirs, ours.version_ref()).await? {
             return Err(ServiceError::OtherMaterial {
                 key: name.to_string(),
                 version: number.0,

@@ -4,7 +4,6 @@ use super::KeyApi;
 use crate::callers::Caller;
 use crate::error::ServiceError;
 use crate::limits::ERASURES_EXAMINED_MAX;
-use crate::material::{LogToSign, Unsealed};
 use crate::services::audit::prove_in;
 use crate::services::convert;
 use crate::services::custody::status::old_set;
@@ -15,6 +14,7 @@ use conclave_core::{
     Act, AuditSequence, Denial, Destroyed, Destruction, Key, KeyId, NodeId, State, TimeMs,
     VersionNumber, places,
 };
+use conclave_keystore::{LogToSign, Unsealed};
 use conclave_proto::v1 as wire;
 use conclave_raft::Replica;
 

@@ -8,16 +8,16 @@ use crate::limits::{
     IMPORT_END_MARGIN_MS, IMPORT_LIFE_DEFAULT, IMPORTED_BYTES_MAX, PROPOSAL_PAUSE_MAX,
     PROPOSAL_PAUSE_MIN, WRITE_CONFLICTS_MAX,
 };
-use crate::material::VersionPlace;
 use crate::services::convert;
 use crate::time::timestamp;
 use conclave_core::keys::JobFields;
 use conclave_core::{
-    Act, Algorithm, Change, Feature, ImportJob, ImportJobId, ImportLife, ImportMethod,
-    ImportTarget, KeyId, KeyName, KeySpec, KeyringName, Later, Loan, Material, NewImportJob,
-    Protection, Refusal, State, TimeMs, VersionNumber, Wrapped, Written, sha256,
+    Act, Algorithm, Change, ImportJob, ImportJobId, ImportLife, ImportMethod, ImportTarget, KeyId,
+    KeyName, KeySpec, KeyringName, Later, Loan, Material, NewImportJob, Protection, Refusal, State,
+    TimeMs, VersionNumber, Wrapped, Written, sha256,
 };
 use conclave_crypto::PublicKey;
+use conclave_keystore::{Imported, KeystoreError, VersionPlace};
 use conclave_proto::v1 as wire;
 use conclave_proto::v1::import_key_request::Target;
 use std::time::Duration;
@@ -51,7 +51,7 @@ fn wire_job(
     id: ImportJobId,
     job: &ImportJob,
 ) -> Result<wire::ImportJob, ServiceError> {
-    let tampered = |_| ServiceError::Tampered {
+    let tampered = |_| KeystoreError::Tampered {
         key: format!("import job {id}"),
         version: 1,
     };
@@ -121,7 +121,7 @@ impl KeyApi {
         if context.authorise(caller, &asked).await?.is_none() {
             method?;
             let by = &caller.asker();
-            let pair = unsealed.import_pair(&context.env, id, new.method, protection, by);
+            let pair = unsealed.import_pair(id, new.method, protection, by);
             (new.wrapped, new.public) = pair.await?;
         }
         let change = Change::CreateImportJob(Box::new(new));
@@ -414,26 +414,16 @@ impl KeyApi {
             ));
         }
         let unsealed = context.unsealed()?;
-        let (asker, private) = (&caller.asker(), &private);
-        let marked = |mut material: Material, secret: &[u8]| {
-            let marks = || unsealed.import_marks(&job, place.target.name(), wrapped, secret);
-            material.later.import = bound.level.has(Feature::ImportMarks).then(marks);
-            material
+        let imported = Imported {
+            id,
+            job: &job,
+            private: &private,
+            wrapped,
+            has_aes_key,
+            asker: &caller.asker(),
         };
-        if job.protection == Protection::Hsm {
-            let inside =
-                unsealed.import_inside(&self.0.env, (id, &job), private, wrapped, bound, asker);
-            return inside.await.map(|(material, same)| marked(material, &same));
-        }
-        let opened = unsealed.open_import((id, &job), private, (wrapped, has_aes_key), asker);
-        let opened = opened.await?;
-        let opened = opened.ok_or_else(|| ServiceError::WrappedKeyInvalid {
-            algorithm: bound.algorithm.as_str(),
-            takes: conclave_crypto::import::takes(bound.algorithm, bound.protection),
-        })?;
-        Ok(marked(
-            unsealed.take_in(&context.env, bound, &opened)?,
-            opened.expose(),
-        ))
+        Ok(unsealed
+            .import(imported, place.target.name(), bound)
+            .await?)
     }
 }

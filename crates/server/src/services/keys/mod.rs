@@ -17,13 +17,13 @@ use crate::context::{NodeContext, second_site};
 use crate::error::ServiceError;
 use crate::jobs::rotation::{self, NextVersion};
 use crate::limits::WRITE_CONFLICTS_MAX;
-use crate::material::VersionPlace;
 use crate::services::frames::frames;
 use conclave_core::regions::Extent;
 use conclave_core::{
     Act, Change, Denial, KeyId, KeyState, Material, Origin, Refusal, Revision, State, Transition,
     Wrapped, Written,
 };
+use conclave_keystore::VersionPlace;
 use conclave_proto::{ApiRequest, v1 as wire};
 use published::signer_of_tokens;
 use std::sync::Arc;
@@ -69,11 +69,7 @@ impl KeyApi {
         } else {
             let replica = context.replica.get()?;
             let place = replica.with_state(|state| VersionPlace::first(id, &spec, state));
-            with(
-                unsealed
-                    .generate(&context.env, place, &caller.asker())
-                    .await?,
-            )
+            with(unsealed.generate(place, &caller.asker()).await?)
         };
         match context.write(caller, change).await {
             Err(ServiceError::Refused(Refusal::Conflict)) => Err(context.root_key_replaced()),

@@ -4,7 +4,6 @@ use super::KeyApi;
 use super::finding::label_change;
 use crate::callers::Caller;
 use crate::error::ServiceError;
-use crate::material::VersionPlace;
 use crate::services::convert;
 use conclave_core::limits::VERSIONS_PER_KEY_MAX;
 use conclave_core::refusal::{ChangedRefusal, NameRefusal};
@@ -13,6 +12,7 @@ use conclave_core::{
     Act, Change, ExpectedKey, Feature, Goal, Impact, KeyId, KeyName, KeyState, KeyUpdate,
     NewRotation, Refusal, Revision, VersionNumber,
 };
+use conclave_keystore::VersionPlace;
 use conclave_proto::v1::ReadConsistency::Linearizable;
 use conclave_proto::{KMIP_KEY, v1 as wire};
 use std::collections::BTreeMap;

@@ -10,6 +10,7 @@ use conclave_core::regions::{
 };
 use conclave_core::{Refusal, Revision, State};
 use conclave_crypto::link;
+use conclave_keystore::KeystoreError;
 use conclave_proto::peer::v1::RenewRequest;
 use conclave_raft::Replica;
 use std::time::Duration;
@@ -71,11 +72,12 @@ impl LinkApi {
             let (decision, signatures) = link.decided(name);
             let checked = unsealed
                 .check_decided(&custody, &decision, signatures)
-                .await;
+                .await
+                .map_err(ServiceError::from);
             let signature = match checked.and_then(|()| check_vouched(link)) {
                 Ok(()) => keys
                     .sign(&link.vouched_form(handover.epoch))
-                    .map_err(ServiceError::KeyNotMade)?,
+                    .map_err(KeystoreError::KeyNotMade)?,
                 Err(ServiceError::Refused(_)) => Vec::new(),
                 Err(error) => return Err(error),
             };

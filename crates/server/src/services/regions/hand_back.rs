@@ -4,12 +4,11 @@ use super::link::{LinkApi, signer_of};
 use crate::commit::commit;
 use crate::error::ServiceError;
 use crate::limits::LINK_COMMIT_PATIENCE;
-use crate::material::Unsealed;
 use conclave_core::keys::{Holding, KeyCopy};
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{HandBack, Home, LinkEvent, Reply, Update};
 use conclave_core::{Body, ClusterId, Command, Feature, Fingerprint, Outcome, Refusal, State};
-use conclave_crypto::link::RegionKeys;
+use conclave_keystore::{LinkKeys, Unsealed};
 use conclave_proto::peer::v1::{HandBackReply, RenewRequest};
 use conclave_raft::Replica;
 use std::time::Duration;
@@ -69,7 +68,7 @@ impl LinkApi {
     /// Moves the material of `region` under this cluster's keys, and commits it.
     async fn commit_items(
         &self,
-        (unsealed, keys): (&Unsealed, &RegionKeys),
+        (unsealed, keys): (&Unsealed, &LinkKeys),
         (region, asked): (ClusterId, HandBack),
         deadline: Instant,
     ) -> Result<(), ServiceError> {
@@ -98,7 +97,7 @@ impl LinkApi {
             encapsulated,
             ..Reply::default()
         };
-        unsealed.unwrap_reply(&*context.env.entropy, &mut wrapped, (keys, region, region))?;
+        unsealed.unwrap_reply(&mut wrapped, keys, region, region)?;
         let event = LinkEvent::HandBack {
             link,
             keyring,
@@ -137,7 +136,7 @@ fn check_hsm_keks(unsealed: &Unsealed, items: &[Update]) -> Result<(), Refusal> 
     for item in items {
         let Update::Key(copy) = item else { continue };
         let mut keks = (copy.versions.iter()).filter_map(|(_, it)| it.wrapped.as_ref()?.hsm_kek());
-        if keks.any(|it| unsealed.hsm_kek_named(Some(it)).is_err()) {
+        if keks.any(|kek| !unsealed.has_hsm_kek(kek)) {
             return Err(RegionRefusal::InHsm(copy.info.name.clone()).into());
         }
     }

@@ -8,13 +8,13 @@ use crate::error::ServiceError;
 use crate::limits::{
     LINK_BURST, LINK_COMMIT_PATIENCE, LINK_HOLD_MAX, LINK_HOLD_PARTS, LINK_INTERVAL,
 };
-use crate::material::Unsealed;
 use conclave_core::custody::Signatures;
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{self, Link, LinkEvent, Reply, Update, authority_digests};
 use conclave_core::{Body, Command, Custody, Fingerprint, Outcome, Refusal, State};
 use conclave_crypto::link;
 use conclave_crypto::succession::verify_checkpoint;
+use conclave_keystore::{Unsealed, exits};
 use conclave_proto::peer::v1::link_service_server::LinkService;
 use conclave_proto::peer::v1::{HandBackReply, RenewReply, RenewRequest};
 use conclave_raft::Replica;
@@ -209,12 +209,7 @@ impl LinkApi {
         };
         let replica = self.context.replica.get()?;
         let lacking = needs_keys.then(|| replica.with_state(lacking)).flatten();
-        unsealed.wrap_reply(
-            &*self.context.env.entropy,
-            &mut reply,
-            &link.offer.receiving_key,
-            lacking,
-        )?;
+        exits::send_to_region(&unsealed, &mut reply, &link.offer.receiving_key, lacking)?;
         Ok(reply)
     }
 

@@ -90,7 +90,7 @@ async fn follower_on(storage: Arc<dyn Storage>) -> (Replica, PeerApi) {
         entropy: Arc::new(MemEntropy::new(1)),
         network: Arc::new(Nobody),
         storage,
-        hsm: Arc::new(conclave_mem::seeded_hsm(1)),
+        hsm: Arc::new(conclave_mem::seeded_hsm(1)).into(),
     };
     let config = ReplicaConfig {
         verify: no_signatures,

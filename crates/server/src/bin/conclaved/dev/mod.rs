@@ -7,12 +7,11 @@ mod people;
 mod ports;
 mod regions;
 
+use crate::hsm;
 use crate::running::{Running, told_to_stop};
 use anyhow::{Result, ensure};
 use clap::Args;
 use conclave_core::limits::DESTRUCTION_WAIT_MS;
-use conclave_env::os::OsEntropy;
-use conclave_hsm::SoftwareHsm;
 use conclave_server::Config;
 use conclave_storage::RocksStorage;
 use files::Files;
@@ -22,7 +21,6 @@ use std::fmt::Write as _;
 use std::future::ready;
 use std::io::{self, Write as _};
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 use tonic::Status;
 
@@ -178,8 +176,7 @@ async fn start(mut config: Config, destruction_wait: Option<Duration>) -> Result
     if conclave_raft::identity(&storage)?.is_none() {
         conclave_raft::format(&storage, config.cluster, config.node).await?;
     }
-    let hsm = Arc::new(SoftwareHsm::new(Arc::new(OsEntropy::new())));
-    Running::start(hsm, config).await
+    Running::start(hsm::keystore(hsm::in_process()), config).await
 }
 
 /// A cluster takes the wait only before its ceremony. Fails as unavailable while a new cluster has not taken it yet.
