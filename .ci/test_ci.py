@@ -106,6 +106,38 @@ class Report(Case):
         self.assertIn("did not run", self.step("echo", self.SLOW, status=1, ALL_TESTS="yes"))
 
 
+class Wall(Case):
+    def wall(self, name, text, *, status):
+        """Checks a copy of the product in which the file ends with this text."""
+        clone = Path(tempfile.mkdtemp(dir=self.folder))
+        for part in ("docs/security", "crates/crypto/src", "crates/env/src", "crates/hsm/src", "crates/keystore", "crates/server"):
+            shutil.copytree(HERE.parent / part, clone / part)
+        with (clone / "crates" / name).open("a") as file:
+            file.write(text)
+        return self.call("env", "--chdir", clone, HERE / "wall", status=status)
+
+    def test_each_kind_of_hole_is_named(self):
+        for name, text, said in (
+            ("keystore/src/hole.rs", "pub async fn hole(\n&self,\n) -> &PrivateMaterial {", "names PrivateMaterial"),
+            ("keystore/src/hole.rs", "pub fn hole(read: impl Fn(&RootKey)) {", "names RootKey"),
+            ("keystore/src/hole.rs", "pub fn hole(hsm: &dyn Hsm) {", "names Hsm"),
+            ("keystore/src/hole.rs", "pub struct Hole { pub kek: HsmKey }", "names HsmKey"),
+            ("keystore/src/hole.rs", "pub struct Hole(pub ServiceKey);", "names ServiceKey"),
+            ("keystore/src/hole.rs", "pub enum Hole {\n    Of(SoftwareKek),\n}", "names SoftwareKek"),
+            ("keystore/src/exits.rs", "pub fn hole() {}", "exits::hole"),
+            ("server/src/hole.rs", "use conclave_keystore::{exits as way};", "calls an exit"),
+            ("server/src/uses/export.rs", "fn f() { exits::hand_back() }", "exits::hand_back"),
+            ("server/src/uses/export.rs", "pub(crate) use exits::export;", "passes an exit on"),
+            ("server/src/hole.rs", "fn f(hsm: &dyn Hsm) {}", "has the HSM itself"),
+            ("crypto/src/hole.rs", "\n" * 18_000, "at most 18000"),
+        ):
+            with self.subTest(said):
+                self.assertIn(said, self.wall(name, text, status=1))
+
+    def test_what_is_private_is_no_hole(self):
+        self.wall("keystore/src/own.rs", "pub(crate) fn own() -> RootKey {}\n// pub fn was() -> RootKey {}", status=0)
+
+
 class Circles(Case):
     def circles(self, files, *, status, source="chaos/campaigns/toy/src"):
         """Checks a package in which `high` uses `low`, and which has these files, too."""
