@@ -1,6 +1,7 @@
 //! Makes a person's key from their invitation, gets its certificate, and writes their profile. A custodian also registers an identity.
 
 use crate::authority::Directory;
+use crate::custody::identity::{Lock, own_identity};
 use crate::limits::STATUS_MAX;
 use crate::profiles::Enrolled;
 use crate::renew::accept;
@@ -32,9 +33,16 @@ pub struct Enrolment<'a> {
     pub default: Option<String>,
     /// For a custodian's identity.
     pub post_quantum: bool,
-    pub is_locked: bool,
+    pub lock: Lock,
     pub authority: Directory,
     pub wait: Duration,
+}
+
+pub struct Outcome {
+    pub profile: Enrolled,
+    /// Only a custodian has a recipient. They are late if the ceremony is over.
+    pub recipient: Option<String>,
+    pub is_late: bool,
 }
 
 /// A key and its request. They are on the disk before anybody sees them, because the authority takes only one request.
@@ -49,7 +57,7 @@ type Granted = (Certificate, Vec<Certificate>);
 
 impl Enrolment<'_> {
     /// Waits until the holder of the authority has admitted the request. Can be repeated. The `context` is that of the new profile.
-    pub async fn run(&self, context: Context<'_>) -> Result<(Enrolled, bool), Error> {
+    pub async fn run(&self, context: Context<'_>) -> Result<Outcome, Error> {
         let profile = Enrolled::named(self.profiles, self.label);
         let is_custodian = self.check_invitee()?;
         self.check_free(&profile)?;
@@ -59,7 +67,19 @@ impl Enrolment<'_> {
         if self.default.is_none() && Enrolled::default_name(self.profiles).is_none() {
             Enrolled::make_default(self.profiles, self.label)?;
         }
-        Ok((profile, is_custodian))
+        let (mut recipient, mut is_late) = (None, false);
+        if is_custodian {
+            let identity = profile.identity();
+            let own =
+                own_identity(context.dialog, &identity, self.post_quantum, &self.lock).await?;
+            is_late = !join(&own, waiting, context).await?;
+            recipient = Some(own);
+        }
+        Ok(Outcome {
+            profile,
+            recipient,
+            is_late,
+        })
     }
 
     /// Checks that the invitation is for a principal, and that the options fit. Returns whether the principal is a custodian.
@@ -78,7 +98,7 @@ impl Enrolment<'_> {
                 ),
                 remedy: "leave it out: certificates stay classical",
             }),
-            Invitee::Principal { .. } if self.is_locked => Err(Error::Usage {
+            Invitee::Principal { .. } if self.lock != Lock::None => Err(Error::Usage {
                 problem: format!(
                     "only a custodian has an identity to protect, and {name} is not invited as one"
                 ),
@@ -247,7 +267,9 @@ async fn check_not_foreign(network: &dyn Network, endpoints: &[String]) -> Resul
 }
 
 /// Registers a custodian's recipient. Returns false after the ceremony: then only a handover takes new custodians.
-pub async fn join(
+///
+/// The profile does not note this recipient as its own. Otherwise it would accept the old recipient for a new share in a rekey.
+async fn join(
     recipient: &str,
     waiting: &mut Waiting<'_>,
     context: Context<'_>,

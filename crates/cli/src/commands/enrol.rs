@@ -8,8 +8,7 @@ use crate::session::Session;
 use crate::waiting::WaitArgs;
 use clap::Args;
 use conclave_admin::Profile as _;
-use conclave_admin::custody::identity::{Lock, own_identity};
-use conclave_admin::enrol::{Enrolment, join};
+use conclave_admin::enrol::{Enrolment, Outcome};
 use conclave_pki::{Invitation, fingerprint};
 use serde_json::json;
 use std::path::PathBuf;
@@ -51,24 +50,16 @@ pub(crate) async fn run(args: EnrolArgs, session: &Session) -> Result<(), CliErr
         is_label_in_file: connection::is_in_file(label)?,
         default: connection::default_name()?,
         post_quantum: args.post_quantum,
-        is_locked: args.lock.lock() != Lock::None,
+        lock: args.lock.lock(),
         authority: args.authority.directory(),
         wait: args.wait.wait,
     };
     let new = session.with_profile(Some(label));
-    let (profile, is_custodian) = enrolment.run(new.context()).await?;
-    let (mut recipient, mut is_late) = (None, false);
-    if is_custodian {
-        let own = own_identity(
-            &session.output,
-            &profile.identity(),
-            args.post_quantum,
-            &args.lock.lock(),
-        )
-        .await?;
-        is_late = !join(&own, &mut args.wait.begin(session), new.context()).await?;
-        recipient = Some(own);
-    }
+    let Outcome {
+        profile,
+        recipient,
+        is_late,
+    } = enrolment.run(new.context()).await?;
     let default = session.with_profile(None).settings();
     let is_default = default.is_ok_and(|default| default.cert == profile.cert());
     let option = (!is_default).then(|| format!(" --profile {label}"));
