@@ -87,10 +87,6 @@ pub(crate) async fn confirm(question: &str, has_agreed: bool) -> Result<(), CliE
     dialog.confirm(Topic::Proceed, question, has_agreed).await
 }
 
-pub(crate) fn is_yes(answer: &str) -> bool {
-    ["y", "yes"].contains(&answer.to_lowercase().as_str())
-}
-
 pub(crate) fn can_ask() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
 }
