@@ -1,8 +1,9 @@
 //! `conclave debug bundle`.
 
-use super::{custody, status};
+use super::status;
 use crate::error::CliError;
 use crate::session::Session;
+use crate::show::Json as _;
 use crate::{files, fleet, show};
 use clap::Subcommand;
 use conclave_client::{Client, ClientError, v1};
@@ -69,7 +70,7 @@ async fn details(node: Client) -> Result<Value, ClientError> {
         "warnings": details.warnings,
         "members": lines(format!("{:#?}", node.members(v1::MembersRequest {}).await?.members)),
         "level": node.level(v1::LevelRequest {}).await?.level,
-        "custody": custody::status_json(&node.custody_status(v1::CustodyStatusRequest {}).await?),
+        "custody": node.custody_status(v1::CustodyStatusRequest {}).await?.json(),
         "metrics": lines(details.metrics),
     }))
 }

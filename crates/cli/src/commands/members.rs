@@ -3,6 +3,7 @@
 use super::authority::{AuthorityArgs, HsmArgs};
 use crate::error::CliError;
 use crate::session::Session;
+use crate::show::{Json as _, json_of};
 use crate::table;
 use crate::waiting::WaitArgs;
 use clap::{Args, Subcommand};
@@ -233,24 +234,16 @@ fn next_steps(name: &str, added: &Announced, file: &str) -> String {
     )
 }
 
+json_of! {
+    v1::MembersResponse as answer { cluster_id, members }
+    v1::Member as member {
+        node_id, name, api_address, peer_address, console_url, voter, leader, tiebreaker, joined, replaces,
+        goal: member.goal().as_str_name().trim_start_matches("MEMBER_GOAL_").to_lowercase(),
+    }
+}
+
 fn show(session: &Session, now: &v1::MembersResponse) -> Result<(), CliError> {
-    let json = || {
-        let members = now.members.iter().map(|member| {
-            json!({
-                "node_id": member.node_id,
-                "name": member.name,
-                "api_address": member.api_address,
-                "peer_address": member.peer_address,
-                "voter": member.voter,
-                "leader": member.leader,
-                "tiebreaker": member.tiebreaker,
-                "joined": member.joined,
-                "goal": member.goal().as_str_name().trim_start_matches("MEMBER_GOAL_").to_lowercase(),
-                "replaces": member.replaces,
-            })
-        });
-        json!({ "cluster_id": hex::encode(&now.cluster_id), "members": members.collect::<Vec<_>>() })
-    };
+    let json = || now.json();
     let row = |member: &v1::Member| {
         let role = match (member.leader, member.voter, member.tiebreaker) {
             (true, ..) => "leader",

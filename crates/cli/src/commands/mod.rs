@@ -27,6 +27,8 @@ pub(crate) mod import;
 mod import_job;
 mod import_vault;
 mod inventory;
+#[cfg(test)]
+mod json_tests;
 mod jwt;
 pub(crate) mod key;
 pub(crate) mod line;

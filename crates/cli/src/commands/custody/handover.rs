@@ -1,12 +1,13 @@
 //! The commands of `conclave custody` that replace custodians, the root key or the KEK.
 
 use super::sender::{SendArgs, TrustArgs};
-use super::status::{custody_text, status_json};
+use super::status::custody_text;
 use crate::commands::authority::AuthorityArgs;
 use crate::error::CliError;
 use crate::parse::{Identifier, identifier, interval, principal};
 use crate::parse_bytes::{Bytes, digest};
 use crate::session::Session;
+use crate::show::Json as _;
 use clap::{Args, Subcommand};
 use conclave_admin::custody::share::SharePaths;
 use conclave_admin::custody::{handover, rekey};
@@ -182,7 +183,7 @@ pub(super) async fn run(command: HandoverCommand, session: &Session) -> Result<(
     };
     session
         .output
-        .print(|| custody_text(&after), || status_json(&after))
+        .print(|| custody_text(&after), || after.json())
 }
 
 /// Returns the status after the proposal, or with `--wait` at the end.

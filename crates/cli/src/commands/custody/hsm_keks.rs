@@ -4,12 +4,13 @@ use super::sender::SendArgs;
 use crate::error::CliError;
 use crate::parse::{self, Identifier};
 use crate::session::Session;
+use crate::show::{Json as _, json_of};
 use clap::{Args, Subcommand};
 use conclave_admin::custody::hsm_keks::{self, Overview};
 use conclave_client::v1;
 use conclave_core::Fingerprint;
 use conclave_core::custody::HsmKekStep;
-use serde_json::{Value, json};
+use serde_json::json;
 
 pub(crate) const HELP: &str = "\
 Examples:
@@ -88,8 +89,7 @@ async fn status(session: &Session) -> Result<(), CliError> {
         }
         lines.join("\n")
     };
-    let sites = || sites.iter().map(site_json).collect::<Value>();
-    let json = || json!({ "fingerprint": fingerprint, "sites": sites(), "lacking_nodes": lacking });
+    let json = || json!({ "fingerprint": fingerprint, "sites": sites.json(), "lacking_nodes": lacking });
     session.output.print(text, json)
 }
 
@@ -117,13 +117,7 @@ fn site_text(site: &v1::HsmSite) -> String {
     format!("Cluster {id} {ours}{theirs}{lacking}.")
 }
 
-fn site_json(site: &v1::HsmSite) -> Value {
-    json!({
-        "cluster_id": hex::encode(&site.cluster_id),
-        "is_given": site.is_given,
-        "has_taken": site.has_taken,
-        "waits": site.waits,
-        "is_taken": site.is_taken,
-        "lacking_algorithms": site.lacking_algorithms,
-    })
+json_of! {
+    v1::HsmKeks as keks { fingerprint, sites, missing, attempt }
+    v1::HsmSite as site { cluster_id, is_given, has_taken, waits, is_taken, lacking_algorithms }
 }

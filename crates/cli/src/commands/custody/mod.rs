@@ -15,7 +15,6 @@ mod status;
 mod unseal;
 
 pub(super) use identity::LockArgs;
-pub(super) use status::status_json;
 
 use crate::error::CliError;
 use crate::session::Session;

@@ -1,9 +1,10 @@
 //! `conclave custody status`, `cancel` and `seal`: node by node.
 
-use super::status::{custody_text, status_json};
+use super::status::custody_text;
 use crate::error::CliError;
 use crate::fleet::{self, Answer};
 use crate::session::Session;
+use crate::show::Json as _;
 use crate::{show, table};
 use clap::Args;
 use conclave_admin::custody::nodes::{self, Target};
@@ -111,7 +112,7 @@ fn text(answers: &[Answer<v1::CustodyStatus>]) -> String {
 fn json(answers: &[Answer<v1::CustodyStatus>]) -> Value {
     let nodes = answers.iter().map(|(node, answer)| {
         let mut shown = match answer {
-            Ok(status) => status_json(status),
+            Ok(status) => status.json(),
             Err(error) => json!({ "error": error.to_string(), "reason": error.reason() }),
         };
         shown["node"] = json!(node.name);

@@ -1,6 +1,7 @@
 //! Shows how far a handover is, and who must do what next.
 
 use crate::show;
+use crate::show::json_of;
 use conclave_admin::custody::identity::shown;
 use conclave_admin::custody::progress::{approvers, digest, kind, kind_with_flag};
 use conclave_admin::custody::status::{names, unconfirmed, unjoined};
@@ -152,32 +153,25 @@ fn renewal_text(renewal: &v1::Renewal, kek: u32) -> String {
     )
 }
 
-pub(super) fn add_json(status: &v1::CustodyStatus, shown: &mut Value) {
-    shown["backup_at"] = json!(status.backup_at.map(|at| at.to_string()));
-    shown["backup_set_id"] = json!(hex::encode(&status.backup_set_id));
-    shown["kek"] = json!(status.kek);
-    shown["needs_new_shares"] = json!(status.needs_new_shares);
-    shown["service_key_replacements"] = json!(status.service_key_replacements);
-    shown["old_credentials"] = json!(status.old_credentials);
-    shown["old_credentials_end_at"] = json!(status.old_credentials_end_at.map(|at| at.to_string()));
-    shown["warning"] = json!(status.warning);
-    let handover = status.handover.as_ref().map(|handover| {
-        let custodian = |custodian: &v1::Custodian| json!({ "name": custodian.name, "recipient": custodian.recipient, "confirmed": custodian.confirmed });
-        json!({
-            "handover_id": hex::encode(&handover.handover_id),
-            "kind": kind(handover),
-            "replace_secrets": handover.replace_secrets,
-            "overlap_ms": handover.overlap_ms,
-            "digest": hex::encode(digest(handover)),
-            "threshold": handover.threshold,
-            "custodians": handover.custodians.iter().map(custodian).collect::<Value>(),
-            "approved_by": approvers(handover),
-            "drawn": handover.drawn,
-        })
-    });
-    shown["handover"] = handover.into();
-    let renewal = |renewal: &v1::Renewal| json!({ "awaited_nodes": renewal.awaited_nodes, "rewrapped_versions": renewal.rewrapped_versions });
-    shown["renewal"] = status.renewal.as_ref().map(renewal).into();
-    let old = |old: &v1::OldSet| json!({ "set_id": hex::encode(&old.set_id), "discarded_by": old.discarded_by, "kept_by": old.kept_by, "abandoned": old.abandoned });
-    shown["old_sets"] = status.old_sets.iter().map(old).collect();
+json_of! {
+    v1::CustodyStatus as status {
+        node_id, cluster_id, seal_reason, threshold, generation, set_id, kek, custodians, verifier_key, has_shares, needs_new_shares,
+        requires_signatures, requiring_signatures, handover, renewal, old_sets, hsm_keks, backup_at, backup_set_id, warning,
+        service_key_replacements, old_credentials, old_credentials_end_at,
+        state: show::seal(status.state),
+        joined: status.joined.iter().map(|one| json!({ "name": one.name, "recipient": one.recipient })).collect::<Value>(),
+        submitted_by: status.attempt.as_ref().map_or(&[][..], |attempt| &attempt.submitted_by),
+        attempt_id: status.attempt.as_ref().map(|attempt| attempt.attempt_id.json()),
+        attempt_expires_at: status.attempt.as_ref().map(|attempt| show::time(attempt.expires_at.as_ref())),
+    }
+    v1::Custodian as custodian { name, recipient, confirmed, lost, proved_at: show::time(custodian.proved_at.as_ref()) }
+    v1::UnsealAttempt as attempt { attempt_id, submitted_by, expires_at }
+    v1::Handover as handover {
+        handover_id, replace_secrets, overlap_ms, threshold, custodians, drawn,
+        kind: kind(handover),
+        digest: hex::encode(digest(handover)),
+        approved_by: approvers(handover),
+    }
+    v1::Renewal as renewal { awaited_nodes, rewrapped_versions }
+    v1::OldSet as set { set_id, generation, threshold, discarded_by, kept_by, abandoned }
 }

@@ -1,8 +1,8 @@
 //! The options that name a share, and `conclave custody confirm`.
 
-use super::status::status_json;
 use crate::error::CliError;
 use crate::session::Session;
+use crate::show::Json as _;
 use clap::Args;
 use conclave_admin::custody::confirm;
 use conclave_admin::custody::share::ShareOptions;
@@ -57,9 +57,7 @@ impl ShareArgs {
 
 pub(super) async fn confirm(args: &ConfirmArgs, session: &Session) -> Result<(), CliError> {
     let after = confirm::confirm(session.context(), &args.share.options()).await?;
-    session
-        .output
-        .print(|| text(&after), || status_json(&after))
+    session.output.print(|| text(&after), || after.json())
 }
 
 fn text(status: &v1::CustodyStatus) -> String {

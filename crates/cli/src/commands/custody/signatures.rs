@@ -1,9 +1,9 @@
 //! `conclave custody require-signatures`.
 
 use super::sender::SendArgs;
-use super::status::status_json;
 use crate::error::CliError;
 use crate::session::Session;
+use crate::show::Json as _;
 use clap::Args;
 use conclave_admin::custody::signatures::require;
 use conclave_client::v1;
@@ -41,7 +41,7 @@ pub(super) async fn run(args: &RequireArgs, session: &Session) -> Result<(), Cli
     )
     .await?;
     let text = || progress(node, &status);
-    session.output.print(text, || status_json(&status))
+    session.output.print(text, || status.json())
 }
 
 fn progress(node: u64, status: &v1::CustodyStatus) -> String {

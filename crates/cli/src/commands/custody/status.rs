@@ -1,7 +1,7 @@
 //! Shows who the custodians are, as text and as JSON.
 
 use super::progress;
-use crate::show;
+use crate::show::Json as _;
 use conclave_admin::custody::identity::shown;
 use conclave_admin::custody::record::fingerprint_of;
 use conclave_admin::custody::status::{names, unconfirmed};
@@ -52,43 +52,9 @@ fn joined_text(status: &v1::CustodyStatus) -> String {
     )
 }
 
-pub(crate) fn status_json(status: &v1::CustodyStatus) -> Value {
-    let attempt = status.attempt.as_ref();
-    let custodians = status.custodians.iter().map(|custodian| {
-        json!({
-            "name": custodian.name,
-            "recipient": custodian.recipient,
-            "confirmed": custodian.confirmed,
-            "proved_at": show::time(custodian.proved_at.as_ref()),
-            "lost": custodian.lost,
-        })
-    });
-    let joined = status
-        .joined
-        .iter()
-        .map(|custodian| json!({ "name": custodian.name, "recipient": custodian.recipient }));
-    let mut shown = json!({
-        "node_id": status.node_id,
-        "state": show::seal(status.state),
-        "seal_reason": status.seal_reason,
-        "threshold": status.threshold,
-        "requires_signatures": status.requires_signatures,
-        "generation": status.generation,
-        "set_id": hex::encode(&status.set_id),
-        "cluster_id": hex::encode(&status.cluster_id),
-        "custodians": custodians.collect::<Vec<_>>(),
-        "joined": joined.collect::<Vec<_>>(),
-        "submitted_by": attempt.map(|attempt| attempt.submitted_by.clone()).unwrap_or_default(),
-        "attempt_id": attempt.map(|attempt| hex::encode(&attempt.attempt_id)),
-        "attempt_expires_at": attempt.map(|attempt| show::time(attempt.expires_at.as_ref())),
-    });
-    progress::add_json(status, &mut shown);
-    shown
-}
-
-/// Like [`status_json`], with the fingerprint of the ceremony.
+/// The status as JSON, with the fingerprint of the ceremony.
 pub(super) fn ceremony_json(status: &v1::CustodyStatus) -> Value {
-    let mut shown = status_json(status);
+    let mut shown = status.json();
     shown["fingerprint"] = json!(fingerprint_of(status));
     shown
 }

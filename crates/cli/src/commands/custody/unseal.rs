@@ -1,11 +1,11 @@
 //! `conclave custody unseal`.
 
 use super::sender::SendArgs;
-use super::status::status_json;
 use crate::error::CliError;
 use crate::fleet::Answer;
 use crate::parse::interval;
 use crate::session::Session;
+use crate::show::Json as _;
 use clap::Args;
 use conclave_admin::custody::unseal::{Progress, UnsealOptions, judge, unseal};
 use serde_json::{Value, json};
@@ -69,7 +69,7 @@ fn json(answers: &[Answer<Progress>]) -> Value {
                 json!({ "error": why.to_string(), "reason": why.reason() })
             }
             Ok(Progress::Counted(status)) => {
-                let mut shown = status_json(status);
+                let mut shown = status.json();
                 shown["counted"] = json!(true);
                 shown
             }
