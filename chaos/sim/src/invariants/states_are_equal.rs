@@ -2,19 +2,18 @@
 //! log makes of an empty state, so the audit log never goes back (P5).
 
 use super::broken;
-use super::watch::ledger::Committed;
 use conclave_checker::invariants::Violation;
-use conclave_core::State;
+use conclave_core::{AuditTree, State};
 
 /// Compares a node's audit log with the ledger's at the same entry. This runs after every step, so it hashes nothing.
 pub(crate) fn check_root(
     node: u64,
     index: u64,
     state: &State,
-    committed: &Committed,
+    expected: &AuditTree,
 ) -> Result<(), Violation> {
     let audit = state.audit();
-    if *audit == committed.audit {
+    if *audit == *expected {
         return Ok(());
     }
     Err(broken(
@@ -24,8 +23,8 @@ pub(crate) fn check_root(
             "node {node} has {} audit records at entry {index}, with root {}; the log makes {}, with root {}",
             audit.size(),
             hex::encode(audit.root()),
-            committed.audit.size(),
-            hex::encode(committed.audit.root())
+            expected.size(),
+            hex::encode(expected.root())
         ),
     ))
 }

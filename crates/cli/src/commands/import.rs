@@ -1,7 +1,7 @@
 //! `conclave key import` and `conclave key export`.
 
 use super::crypt::context;
-use super::key::CreateArgs;
+use super::new_key::{CreateArgs, creation};
 use crate::destination::Destination;
 use crate::error::CliError;
 use crate::output::Output;
@@ -82,7 +82,7 @@ pub(crate) async fn import(
     args: ImportArgs,
     output: Output,
 ) -> Result<v1::Key, CliError> {
-    let key = super::key::creation(args.key)?;
+    let key = creation(args.key)?;
     let source = match (args.material, args.wrapped, args.job.map(|id| id.0)) {
         (Some(path), _, job) => Source::Clear {
             path,

@@ -36,6 +36,7 @@ mod login;
 pub(crate) mod mac;
 mod members;
 mod migrate;
+mod new_key;
 mod plan;
 pub(crate) mod random;
 pub(crate) mod receive;

@@ -401,7 +401,7 @@ impl Watch {
         let place = usize::try_from(applied).expect("an index fits");
         let committed = &self.ledger.entries[place];
         replica.with_state(|state| {
-            states_are_equal::check_root(machine.id, applied, state, committed)
+            states_are_equal::check_root(machine.id, applied, state, &committed.audit)
         })?;
         let (ledger, nodes) = (&self.ledger, &mut self.nodes);
         let known = nodes.entry(machine.id).or_default();
