@@ -6,7 +6,7 @@ use crate::error::KeystoreError;
 use crate::limits::HSM_PLACES_LONG;
 use crate::parallel::turn_at_primes;
 use conclave_core::algorithm::Mechanism;
-use conclave_core::{Algorithm, Later, Level, Material, Protection};
+use conclave_core::{Algorithm, Feature, Later, Material, Protection};
 use conclave_crypto::Secret;
 use conclave_env::Turn;
 use conclave_env::waiting::Asker;
@@ -17,7 +17,10 @@ pub fn is_made_of_primes(algorithm: Algorithm) -> bool {
 }
 
 fn symmetric_bytes(place: VersionPlace) -> usize {
-    match (place.algorithm.mechanism(), place.level >= Level::THIRD) {
+    match (
+        place.algorithm.mechanism(),
+        place.level.has(Feature::LongHmacKeys),
+    ) {
         (Mechanism::Aes128Gcm, _) => 16,
         (Mechanism::Mac(hash), true) => hash.bytes(),
         _ => 32,

@@ -6,7 +6,7 @@ use crate::keystore::keep_from_swap;
 use conclave_core::regions::{
     CredentialKeys, CredentialKeysFields, CredentialKeysId, Home, Request, Update,
 };
-use conclave_core::{ClusterId, CredentialId, KeyringName, Later, Level, State};
+use conclave_core::{ClusterId, CredentialId, Feature, KeyringName, Later, State};
 use conclave_crypto::credential::ServiceKey;
 use conclave_crypto::wrap::{unwrap_private, wrap_private};
 use conclave_crypto::{Binding, CryptoError, PrivateMaterial, SoftwareKek, link};
@@ -46,7 +46,7 @@ impl Unsealed {
     /// At home. `None` if the region has all that this node can give it.
     pub fn lacking_keys(&self, state: &State, request: &Request) -> Option<Lacking> {
         let (regions, custody) = (state.regions(), state.custody()?);
-        let other = regions.home().filter(|_| state.level() >= Level::FOURTH);
+        let other = regions.home().filter(|_| state.has(Feature::Pairs));
         if custody.service().is_none() && other.is_none() {
             // A node whose state has lost the secret must not send a whole key.
             return (!request.has_service_key && self.service.is_whole)

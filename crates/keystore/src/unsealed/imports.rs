@@ -8,7 +8,7 @@ use crate::parallel::{self, turn_at_primes};
 use conclave_core::algorithm::{ReceivingKind, SigningKind};
 use conclave_core::{
     Algorithm, Feature, ImportJob, ImportJobId, ImportMarks, ImportMethod, KeyId, KeyName, Later,
-    Level, Material, Protection, Purpose, VersionNumber, Wrapped, sha256,
+    Material, Protection, Purpose, VersionNumber, Wrapped, sha256,
 };
 use conclave_crypto::import::{fits, takes};
 use conclave_crypto::oaep::{self, DecryptingKey};
@@ -181,7 +181,7 @@ impl Unsealed {
             return Err(invalid());
         }
         .map_err(|_| invalid())?;
-        if place.level < Level::THIRD && (is_long_mac || hmac_key.is_some()) {
+        if !place.level.has(Feature::LongHmacKeys) && (is_long_mac || hmac_key.is_some()) {
             return Err(invalid());
         }
         let stored = Stored { material, hmac_key }

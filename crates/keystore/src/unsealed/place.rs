@@ -3,7 +3,8 @@
 use super::Unsealed;
 use crate::error::KeystoreError;
 use conclave_core::{
-    Algorithm, Fingerprint, Key, KeyId, KeySpec, Level, Protection, State, VersionNumber, Wrapped,
+    Algorithm, Feature, Fingerprint, Key, KeyId, KeySpec, Level, Protection, State, VersionNumber,
+    Wrapped,
 };
 use conclave_crypto::Binding;
 
@@ -29,7 +30,7 @@ impl VersionPlace {
             version: VersionNumber(1),
             algorithm: spec.algorithm,
             protection: spec.protection,
-            is_locked_in: !spec.exportable && level >= Level::SECOND,
+            is_locked_in: !spec.exportable && level.has(Feature::LockedInKeys),
             hsm_kek: state.hsm_kek_for(spec),
             level,
         }
@@ -46,7 +47,7 @@ impl VersionPlace {
             version: key.next_version(),
             algorithm: key.info.algorithm,
             protection: key.info.protection,
-            is_locked_in: !key.info.exportable && level >= Level::SECOND,
+            is_locked_in: !key.info.exportable && level.has(Feature::LockedInKeys),
             hsm_kek: stored.last().and_then(Wrapped::hsm_kek),
             level,
         }

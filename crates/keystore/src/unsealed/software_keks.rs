@@ -6,7 +6,7 @@ use super::place::locked_in;
 use super::{SOFTWARE_KEK, Unsealed, bind_public};
 use crate::error::{KeystoreError, failed};
 use crate::keystore::keep_from_swap;
-use conclave_core::{Custody, KekNumber, KeyInfo, Level, VersionNumber, Wrapped};
+use conclave_core::{Custody, Feature, KekNumber, KeyInfo, Level, VersionNumber, Wrapped};
 use conclave_crypto::{Binding, PrivateMaterial, SoftwareKek, wrap};
 use std::collections::BTreeMap;
 
@@ -143,7 +143,7 @@ impl Unsealed {
         let tampered = || KeystoreError::tampered(&key.name, number);
         let binding = self.binding(key.id, number, key.algorithm, key.protection);
         let (binding, material) = self.unwrap_either(&binding, old)?.ok_or_else(tampered)?;
-        let locks_in = !key.exportable && level >= Level::SECOND;
+        let locks_in = !key.exportable && level.has(Feature::LockedInKeys);
         let binding = locked_in(&binding).filter(|_| locks_in).unwrap_or(binding);
         let new = self.wrap(&binding, material.expose())?;
         // The new blob replaces the only copy of the key.

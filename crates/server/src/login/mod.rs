@@ -26,7 +26,7 @@ use std::sync::Arc;
 use token::Claims;
 pub(crate) use vault::{TokenApi, holder_of_token, read_token};
 
-/// What a stranger shows.
+/// The credential of a caller who is not yet authenticated.
 #[derive(Clone, Copy)]
 pub(crate) enum Proof<'a> {
     Token(&'a str),

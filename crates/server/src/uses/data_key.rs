@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use conclave_core::limits::REQUEST_MEMORY_MS;
 use conclave_core::{
     Call, DataKey, DataKeyFields, DataKeyId, DataKeyLife, DataKeyUse, Direction, EncryptionContext,
-    KeyName, Labels, Level, NewDataKey, Operation, Refusal, State, TimeMs, UseRecord,
+    Feature, KeyName, Labels, NewDataKey, Operation, Refusal, State, TimeMs, UseRecord,
 };
 use conclave_crypto::{SecretBytes, mac};
 use conclave_keystore::{Computed, KeystoreError, Message, Plaintext, Unsealed};
@@ -99,10 +99,10 @@ impl Use for DrawDataKey<'_> {
             if matches!(self.origin, Origin::Given(it) if it.len() > SHORT_DATA_KEY_BYTES_MAX)
                 || self.context.get(conclave_proto::KMIP_WRAPPED).is_some()
             {
-                state.check_level(Level::THIRD)?;
+                state.require(Feature::LongDataKeys)?;
             }
             if kept.life.is_some() {
-                state.check_level(Level::SECOND)?;
+                state.require(Feature::DataKeyLifecycle)?;
                 state.keys().check_unique_labels(chosen.id, &kept.labels)?;
             }
         }

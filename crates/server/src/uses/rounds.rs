@@ -1,14 +1,15 @@
 //! The one path of all uses: decide, compute, and commit the records (docs/adr/0002). All uses of a call take each step together, so
 //! they need one round of the quorum (docs/adr/0071).
 
-use super::run::AnyUse;
+use super::record::Tally;
 use crate::callers::Caller;
 use crate::context::{NodeContext, second_site, tombstones};
 use crate::error::ServiceError::{self, NoSecondSite, UnknownDataKey, UnknownKeyId};
 use crate::limits::{BATCH_BYTES_MAX, DECISIONS_MAX};
 use crate::telemetry::{Stage, Stopwatch};
+use async_trait::async_trait;
 use conclave_core::keys::DataKeyUse;
-use conclave_core::{EncryptionContext, Later, Level, Operation, Refusal, Scope, UseRecord};
+use conclave_core::{EncryptionContext, Later, Level, Operation, Refusal, Scope, State, UseRecord};
 use conclave_keystore::Unsealed;
 use conclave_keystore::limits::{TURNLESS_ITEMS_MAX, TURNLESS_MESSAGES_MAX};
 use conclave_raft::Replica;
@@ -18,6 +19,28 @@ use tokio::task::yield_now;
 
 /// The name under which metrics count a use.
 type Keyring = Option<Arc<str>>;
+
+/// A use of any type, with its results withheld. So the path of all uses compiles once, and cannot read a result.
+#[async_trait]
+pub(super) trait AnyUse: Send {
+    fn operation(&self) -> Operation;
+
+    fn count(&self) -> usize;
+
+    /// Forgets the last round, and decides again.
+    fn decide(
+        &mut self,
+        state: &State,
+        caller: &Caller,
+        record: &mut UseRecord,
+    ) -> Result<(), ServiceError>;
+
+    /// Only after a decision that allows it.
+    async fn compute(&mut self, unsealed: &Unsealed) -> Result<(), ServiceError>;
+
+    /// Completes the record, and counts the results. An error becomes the result of each item.
+    fn conclude(&mut self, error: Option<ServiceError>, record: &mut UseRecord) -> Tally;
+}
 
 pub(super) struct Running<'a> {
     work: &'a mut dyn AnyUse,
@@ -105,8 +128,8 @@ impl NodeContext {
         uses.into_iter().map(end).collect()
     }
 
-    /// Returns how many of the first uses it has taken: each record copies its contexts, so it stops when these fill a log entry. An
-    /// error is that of all uses which have not ended.
+    /// Decides, computes and commits as many of the first uses as fit into one log entry, and returns their number. Each record copies
+    /// its contexts, so these fill the entry. An error is that of all uses which have not ended.
     async fn run_rounds(
         &self,
         caller: &Caller,

@@ -2,7 +2,7 @@
 //! (docs/adr/0002). A use of one item is a batch of one.
 
 use super::record::{Tally, count};
-use super::rounds::Running;
+use super::rounds::{AnyUse, Running};
 use crate::callers::Caller;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
@@ -85,28 +85,6 @@ struct Withheld<U: Use> {
     permit: Option<U::Permit>,
     /// An error is that of each item.
     results: Result<Computed<U::Made>, ServiceError>,
-}
-
-/// A [`Withheld`] of any type. So the path of all uses compiles once, and cannot read a result.
-#[async_trait]
-pub(super) trait AnyUse: Send {
-    fn operation(&self) -> Operation;
-
-    fn count(&self) -> usize;
-
-    /// Forgets the last round, and decides again.
-    fn decide(
-        &mut self,
-        state: &State,
-        caller: &Caller,
-        record: &mut UseRecord,
-    ) -> Result<(), ServiceError>;
-
-    /// Only after a decision that allows it.
-    async fn compute(&mut self, unsealed: &Unsealed) -> Result<(), ServiceError>;
-
-    /// Completes the record, and counts the results. An error becomes the result of each item.
-    fn conclude(&mut self, error: Option<ServiceError>, record: &mut UseRecord) -> Tally;
 }
 
 #[async_trait]

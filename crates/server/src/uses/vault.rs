@@ -9,7 +9,7 @@ use crate::error::ServiceError;
 use crate::limits::RANDOM_NONCES_MAX;
 use async_trait::async_trait;
 use conclave_core::{
-    Direction, EncryptionContext, Key, Level, Operation, Origin, State, UseRecord, sha256,
+    Direction, EncryptionContext, Feature, Key, Operation, Origin, State, UseRecord, sha256,
 };
 use conclave_crypto::SecretBytes;
 use conclave_crypto::vault::{HmacHash, Keying};
@@ -111,7 +111,7 @@ fn decide(
         });
     };
     // Nodes of earlier releases open this format only with imported versions, and never with RSA.
-    state.check_level(Level::THIRD)?;
+    state.require(Feature::VaultFormats)?;
     let uses = key
         .versions
         .get(chosen.number)
@@ -252,7 +252,7 @@ impl Use for HmacAsVault<'_> {
         let chosen = self.key.decide_as_vault(state, caller, direction, record)?;
         if direction == Direction::Protect {
             // Nodes of earlier releases could not verify the code.
-            state.check_level(Level::THIRD)?;
+            state.require(Feature::VaultFormats)?;
         }
         let version = state
             .keys()
