@@ -4,8 +4,8 @@ mod timing;
 
 use conclave_benches::uses::{Batches, RECORDS, formed, with_keys};
 use conclave_core::{
-    Access, Act, Call, Command, KeyName, LogIndex, Outcome, Pairs, PrincipalName, Target, Verdict,
-    no_signatures,
+    Access, Call, Command, KeyName, LogIndex, Outcome, Pairs, Permission, PrincipalName, Target,
+    Verdict, no_signatures,
 };
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 
@@ -105,7 +105,7 @@ fn decide(c: &mut Criterion) {
                         context: context.as_ref(),
                         ..Call::of(who)
                     },
-                    Act::Decrypt,
+                    Permission::Decrypt,
                     Target::key(key, None),
                 );
                 assert_eq!(decided.is_ok(), outcome == "allowed");

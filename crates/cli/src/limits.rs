@@ -25,7 +25,6 @@ pub(crate) const CATCHING_UP_PAUSE: Duration = Duration::from_secs(1);
 pub(crate) const SCHEDULE_SECONDS_MAX: u64 = 366 * 86_400;
 pub(crate) const RULES_PER_PAGE: u32 = 1_000;
 
-
 /// After a signal, a command has this long to remove its temporary files.
 pub(crate) const SIGNAL_GRACE: Duration = Duration::from_secs(3);
 

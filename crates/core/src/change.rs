@@ -23,7 +23,7 @@ use crate::names::KeyName;
 use crate::observations::Report;
 use crate::period::{RotationPeriod, WaitingPeriod};
 use crate::regions::RegionStep;
-use crate::rules::{Act, Rule, Scope};
+use crate::rules::{Permission, Rule, Scope};
 use conclave_record::AuditOperation as Op;
 use conclave_record::details::{NewLevel, NewMaterial, Rotation};
 use serde::{Deserialize, Serialize};
@@ -197,7 +197,7 @@ impl Change {
     #[rustfmt::skip]
     #[expect(clippy::too_many_lines, reason = "one arm for each change")]
     pub(crate) fn describe(&self) -> Descriptor<'_> {
-        use Act as May;
+        use Permission as May;
         let of = Descriptor::new;
         let (key, version) = (|name| About::Key(name, None), About::Key);
         let cluster = About::Scope(Scope::All);

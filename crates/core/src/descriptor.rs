@@ -4,7 +4,7 @@ use crate::context::Labels;
 use crate::ids::{DataKeyId, VersionNumber};
 use crate::level::{Feature, Level};
 use crate::names::KeyName;
-use crate::rules::{Act, Scope};
+use crate::rules::{Permission, Scope};
 use conclave_record::details::Detail;
 use conclave_record::{AuditOperation, CreatedKey};
 
@@ -12,7 +12,7 @@ use conclave_record::{AuditOperation, CreatedKey};
 pub(crate) struct Descriptor<'a> {
     pub(crate) operation: AuditOperation,
     /// What the caller must be allowed to do.
-    pub(crate) act: Act,
+    pub(crate) act: Permission,
     pub(crate) about: About<'a>,
     pub(crate) by: By,
     /// For the audit log, as far as it is known before the change.
@@ -49,7 +49,7 @@ pub(crate) enum By {
 }
 
 impl<'a> Descriptor<'a> {
-    pub(crate) fn new(operation: AuditOperation, act: Act, about: About<'a>) -> Self {
+    pub(crate) fn new(operation: AuditOperation, act: Permission, about: About<'a>) -> Self {
         Self {
             operation,
             act,

@@ -87,7 +87,7 @@ pub use period::{
 pub use refusal::{DataKeyRefusal, LoanRefusal, Missing, Refusal, UseRefusal};
 pub use rows::{CorruptRow, RowChange, RowsDigest, Table, TakeRow};
 pub use rules::{
-    Act, Actor, Authentication, Call, Ended, Forbidden, Rule, Scope, Standing, Target,
+    Actor, Authentication, Call, Ended, Forbidden, Permission, Rule, Scope, Standing, Target,
 };
 pub use state::{Adopted, Impact, State};
 pub use uses::{

@@ -5,7 +5,7 @@ use crate::error::Failure;
 use crate::manifest::{KeySettings, is_credential, is_erased, quoted, state_of};
 use crate::observed::is_about;
 use conclave_core::rules::Effect;
-use conclave_core::{Access, Act, Call, PrincipalName, Rule, Target};
+use conclave_core::{Access, Call, Permission, PrincipalName, Rule, Target};
 use conclave_proto::v1;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -154,9 +154,15 @@ async fn checked_rules<C: Cluster>(
 /// A list leaves out the keys that the caller may not see, and does not say so.
 fn sees_all_keys(access: &Access, caller: &PrincipalName, keyring: &str) -> bool {
     let hides = |rule: &Rule| {
-        rule.effect == Effect::Deny && rule.acts.contains(Act::ReadKey) && is_about(rule, caller)
+        rule.effect == Effect::Deny
+            && rule.acts.contains(Permission::ReadKey)
+            && is_about(rule, caller)
     };
-    let allowed = access.decide(&Call::of(caller), Act::ReadKey, Target::keyring(keyring));
+    let allowed = access.decide(
+        &Call::of(caller),
+        Permission::ReadKey,
+        Target::keyring(keyring),
+    );
     allowed.is_ok() && !access.reaching(keyring).any(hides)
 }
 

@@ -4,7 +4,7 @@ use crate::cluster::{self, Answer, Cluster, SeenRules};
 use crate::error::{Failure, Problem};
 use crate::limits::CALLS_AT_ONCE;
 use crate::manifest::Manifest;
-use conclave_core::{Access, Act, KeyName, Labels, PrincipalName, Reason, Rule, Target};
+use conclave_core::{Access, KeyName, Labels, Permission, PrincipalName, Reason, Rule, Target};
 use conclave_proto::v1;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::{BTreeMap, BTreeSet};
@@ -99,14 +99,14 @@ impl<'a> Permissions<'a> {
     }
 
     /// False only if the cluster is sure to refuse. It alone can judge a condition on the address or the time.
-    pub(crate) fn may(&self, act: Act, target: Target<'_>) -> bool {
+    pub(crate) fn may(&self, act: Permission, target: Target<'_>) -> bool {
         self.access.powers(target).iter().any(|it| it.act == act)
     }
 
     pub(crate) fn check_key<E>(
         &self,
         line: usize,
-        act: Act,
+        act: Permission,
         (name, labels): (&KeyName, &Labels),
     ) -> Result<(), Failure<E>> {
         if self.may(act, Target::key(name, Some(labels))) {
@@ -115,7 +115,12 @@ impl<'a> Permissions<'a> {
         Err(self.refusal(Some(line), act, name.as_str()))
     }
 
-    pub(crate) fn refusal<E>(&self, line: Option<usize>, act: Act, place: &str) -> Failure<E> {
+    pub(crate) fn refusal<E>(
+        &self,
+        line: Option<usize>,
+        act: Permission,
+        place: &str,
+    ) -> Failure<E> {
         let (principal, act) = (self.principal, act.as_str());
         let text = format!("the rules do not allow {principal} `{act}` on {place}");
         Failure::forbidden(line, text)

@@ -10,8 +10,8 @@ use conclave_core::refusal::{
 };
 use conclave_core::rules::{Forbidden, Why};
 use conclave_core::{
-    Act, Algorithm, AuditSequence, DataKeyId, DataKeyRefusal, Denial, Ended, Generation,
-    ImportJobId, KeyName, KeyState, KeyringName, Level, LoanRefusal, Missing, NodeId, Operation,
+    Algorithm, AuditSequence, DataKeyId, DataKeyRefusal, Denial, Ended, Generation, ImportJobId,
+    KeyName, KeyState, KeyringName, Level, LoanRefusal, Missing, NodeId, Operation, Permission,
     PrincipalName, ProposalId, Protection, Purpose, Refusal, RegionName, Rule, TimeMs, Transition,
     VersionNumber,
 };
@@ -70,12 +70,12 @@ pub(crate) fn all() -> Vec<ServiceError> {
     let own = successors(Some(first), after);
     let denials = successors(
         Some(Denial::Permission {
-            why: Act::Decrypt.into(),
+            why: Permission::Decrypt.into(),
             keyring: Some(key().keyring()),
         }),
         after_denial,
     );
-    let created = Refusal::PermissionDenied(Act::CreateKey.into());
+    let created = Refusal::PermissionDenied(Permission::CreateKey.into());
     let refusals = successors(Some(created), after_refusal);
     let first = ShareProblem::OtherCluster {
         custodian: custodian(),
@@ -214,7 +214,7 @@ fn after(it: &ServiceError) -> Option<ServiceError> {
         },
         It::LeaseEnded { .. } => It::OnlyAtHome(
             Forbidden {
-                act: Act::ReadKey,
+                act: Permission::ReadKey,
                 why: Why::AskHome(HOME.to_owned()),
             }
             .explain(),
@@ -280,7 +280,7 @@ fn after_denial(it: &Denial) -> Option<Denial> {
         },
         It::Quota { .. } => It::Compromised {
             what: what(),
-            why: Act::UseCompromised.into(),
+            why: Permission::UseCompromised.into(),
         },
         It::Compromised { .. } => return None,
     })

@@ -4,7 +4,9 @@ use crate::access::{add, reason, rounds};
 use anyhow::{Result, ensure};
 use conclave_checker::rules::{Question, Rules, Words, hours_from};
 use conclave_client::{Client, v1};
-use conclave_core::{Access, Act, Call, KeyName, Pairs, PrincipalName, Rule, Target, TimeMs};
+use conclave_core::{
+    Access, Call, KeyName, Pairs, Permission, PrincipalName, Rule, Target, TimeMs,
+};
 use conclave_harness::every_call::{call_until_settled, prepare};
 use conclave_harness::{Cluster, Options, requests};
 use futures::future::try_join_all;
@@ -116,7 +118,7 @@ fn question<'a>(rng: &mut ChaCha8Rng, acts: &[&'a str], time_ms: u64) -> Questio
 #[test]
 fn both_tellings_agree_in_100_000_cases() -> Result<()> {
     let (mut rng, mut allowed) = (ChaCha8Rng::seed_from_u64(1), 0);
-    let acts: Vec<_> = Act::in_rules().map(Act::as_str).collect();
+    let acts: Vec<_> = Permission::in_rules().map(Permission::as_str).collect();
     let words = [acts.clone(), ["user", "operator", "admin", "all"].repeat(5)].concat();
     for _ in 0..1_000 {
         let rules = draw(
@@ -147,7 +149,7 @@ fn both_tellings_agree_in_100_000_cases() -> Result<()> {
                 context: Some(&context),
                 ..Call::of(&who)
             };
-            let decided = if act == Act::Random {
+            let decided = if act == Permission::Random {
                 access.decide_anywhere(&call, act)
             } else {
                 access.decide(&call, act, Target::key(&key, Some(&labels)))
@@ -386,7 +388,7 @@ async fn every_call_needs_its_act_and_its_condition() -> Result<()> {
     for (number, (condition, holds)) in holding.into_iter().chain(failing).enumerate() {
         let examples = examples.clone().creating(&format!("demo/new-{number}"));
         let mut checks = Vec::new();
-        for act in Act::in_rules().map(Act::as_str) {
+        for act in Permission::in_rules().map(Permission::as_str) {
             let line = format!("allow {act}-{number} {act} on * when {condition}");
             if line.parse::<Rule>().is_err() {
                 continue;

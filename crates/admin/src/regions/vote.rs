@@ -50,7 +50,9 @@ pub(super) async fn ballot(
         if !decision.is_empty() {
             context.dialog.note(&format!("you sign: {decision}"));
         }
-    } else if client.level(v1::LevelRequest {}).await?.level >= Feature::CustodianSignatures.level().number() {
+    } else if client.level(v1::LevelRequest {}).await?.level
+        >= Feature::CustodianSignatures.level().number()
+    {
         let recipient = sender.any_recipient().await?;
         client = recipient.client.with_deadline(client.deadline());
         vote.share = recipient.share_bytes();

@@ -41,7 +41,7 @@ impl Call<'_> {
             h1 { (headline) }
             form.fields {
                 (frame::input("Who", "principal", principal, "anybody"))
-                label { "Act" input name="act" value=(act) list="acts" autocapitalize="none"; }
+                label { "Permission" input name="act" value=(act) list="acts" autocapitalize="none"; }
                 datalist #acts { @for act in ACTS.split(' ') { option value=(act) {} } }
                 label.wide { "Key or keyring" input name="key" value=(key) required autocapitalize="none" spellcheck="false"; }
                 button { "Test" }

@@ -9,7 +9,7 @@ use crate::limits::{
     CHALLENGE_AHEAD_MS, CHALLENGE_LIFE_MS, FINGERPRINT_BYTES_MAX, PASSKEY_PART_BYTES_MAX,
 };
 use crate::names::PrincipalName;
-use crate::rules::{Act, Scope};
+use crate::rules::{Permission, Scope};
 use conclave_record::AuditOperation as Op;
 use conclave_record::details::RevokedPasskeys;
 use serde::{Deserialize, Serialize};
@@ -153,7 +153,7 @@ impl ConsoleStep {
         let by = |operation, act| {
             Descriptor::new(operation, act, About::Scope(Scope::All)).needs(Feature::Console)
         };
-        let of = |operation| by(operation, Act::LogIn);
+        let of = |operation| by(operation, Permission::LogIn);
         match self {
             Self::Invite { .. } => of(Op::InvitePasskey),
             // A browser has no request id.
@@ -172,9 +172,9 @@ impl ConsoleStep {
                 is_own,
             } => {
                 let act = if *is_own {
-                    Act::LogIn
+                    Permission::LogIn
                 } else {
-                    Act::ManageAccess
+                    Permission::ManageAccess
                 };
                 by(Op::RevokePasskeys, act).detail(RevokedPasskeys {
                     principal: principal.to_string(),

@@ -10,7 +10,7 @@ use crate::ids::{ProposalId, VersionNumber};
 use crate::limits::SIGNATURE_BYTES_MAX;
 use crate::names::{KeyName, PrincipalName};
 use crate::refusal::ApprovalRefusal;
-use crate::rules::{Act, Rule, Scope};
+use crate::rules::{Permission, Rule, Scope};
 use conclave_record::{AuditOperation as Op, Signature};
 use conclave_types::Signed;
 use serde::{Deserialize, Serialize};
@@ -30,13 +30,13 @@ impl ApprovalStep {
 
     pub(crate) fn describe(&self) -> Descriptor<'_> {
         let of = |operation, id| {
-            Descriptor::new(operation, Act::Approve, About::Scope(Scope::All))
+            Descriptor::new(operation, Permission::Approve, About::Scope(Scope::All))
                 .detail(format!("proposal {id}"))
         };
         match self {
             Self::Export(it) => Descriptor::new(
                 Op::PermitExport,
-                Act::ExportKey,
+                Permission::ExportKey,
                 About::Key(&it.key, Some(it.version)),
             ),
             Self::Approve(id, _) => of(Op::Approve, id),

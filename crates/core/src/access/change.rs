@@ -13,7 +13,7 @@ use crate::limits::{
 use crate::names::KeyName;
 use crate::refusal::{ApprovalRefusal, LimitedThing, LoginRefusal, Refusal, SharedThing};
 use crate::rows::Table;
-use crate::rules::{Act, Effect, Identity, Rule, Scope, Target};
+use crate::rules::{Effect, Identity, Permission, Rule, Scope, Target};
 use crate::shared::Shared;
 use conclave_record::AuditOperation as Op;
 use serde::{Deserialize, Serialize};
@@ -59,7 +59,7 @@ impl RulesChange {
         let since = self.rules().map(Rule::since).fold(Level::FIRST, Level::max);
         Descriptor::new(
             Op::ChangeRules,
-            Act::ManageAccess,
+            Permission::ManageAccess,
             About::Scope(self.home()),
         )
         .detail(detail)
@@ -213,7 +213,7 @@ impl Access {
         removed: &BTreeSet<Rule>,
     ) -> Result<(), Refusal> {
         let concerns_admins =
-            |it: &Rule| it.effect == Effect::Close || it.acts.contains(Act::ManageAccess);
+            |it: &Rule| it.effect == Effect::Close || it.acts.contains(Permission::ManageAccess);
         if added.iter().chain(removed).any(concerns_admins)
             && self.admins(home.keyring()).next().is_none()
         {
@@ -252,8 +252,8 @@ impl Access {
             .chain([keyring])
             .filter(|it| !self.is_closed(it));
         for rule in open.flat_map(|it| self.requirements_on(it)) {
-            let mut above = self.requiring(Act::ManageAccess, Target::CLUSTER);
-            if rule.acts.contains(Act::ManageAccess)
+            let mut above = self.requiring(Permission::ManageAccess, Target::CLUSTER);
+            if rule.acts.contains(Permission::ManageAccess)
                 && !above.any(|it| rule.is_touch() || !it.is_touch())
             {
                 return Err(ApprovalRefusal::Open(rule.clone().into()).into());

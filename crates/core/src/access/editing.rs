@@ -1,7 +1,7 @@
 //! Turns an edited list of a keyring's rules into one change, and says who gains and loses by it. For the command line and the console.
 
 use super::{Access, RulesChange};
-use crate::rules::{Act, Effect, Rule, Scope, Target};
+use crate::rules::{Effect, Permission, Rule, Scope, Target};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl RulesChange {
@@ -114,7 +114,7 @@ fn differences(edited: &str, before: &BTreeSet<Rule>, change: &RulesChange) -> V
 }
 
 /// A principal, an act, and where and when the act is allowed.
-type Right = (String, Act, String);
+type Right = (String, Permission, String);
 /// With the denials that match some of its calls.
 type Rights = BTreeMap<Right, BTreeSet<String>>;
 

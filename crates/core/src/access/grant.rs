@@ -3,7 +3,7 @@
 use super::Access;
 use super::change::RulesChange;
 use crate::names::PrincipalName;
-use crate::rules::{Acts, Effect, Rule, Scope};
+use crate::rules::{Effect, PermissionSet, Rule, Scope};
 
 /// In the order of `conclave.v1.Role`, from 1.
 pub const ROLES: [&str; 4] = ["admin", "operator", "user", "use-compromised"];
@@ -47,19 +47,21 @@ impl Grant {
         let rules = access.neighbours(&self.rule()).iter();
         for rule in rules.filter(|rule| Self::all_in(rule).any(|grant| grant == *self)) {
             let acts = rule.acts.without(self.acts());
-            change.add.extend((acts != Acts::default()).then(|| Rule {
-                acts,
-                ..rule.clone()
-            }));
+            change
+                .add
+                .extend((acts != PermissionSet::default()).then(|| Rule {
+                    acts,
+                    ..rule.clone()
+                }));
             change.remove.insert(rule.clone());
         }
         (!change.remove.is_empty()).then_some(change)
     }
 
-    fn acts(&self) -> Acts {
+    fn acts(&self) -> PermissionSet {
         let acts = ROLES
             .get(self.role)
-            .and_then(|role| Acts::default().with(role));
+            .and_then(|role| PermissionSet::default().with(role));
         acts.expect("each role is a role or an act of rules")
     }
 }

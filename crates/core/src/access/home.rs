@@ -7,7 +7,7 @@ use crate::entry::Entry;
 use crate::ids::Revision;
 use crate::names::KeyringName;
 use crate::refusal::Refusal;
-use crate::rules::{Act, Call, Forbidden, On, Rule, Target, Why};
+use crate::rules::{Call, Forbidden, On, Permission, Rule, Target, Why};
 use crate::shared::Shared;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,20 +54,20 @@ impl HomeRules {
     pub(super) fn decide(
         &self,
         call: &Call<'_>,
-        act: Act,
+        act: Permission,
         target: Target<'_>,
     ) -> Option<Result<&Rule, Forbidden>> {
         let is_shared = self.keyrings.contains(target.keyring);
-        let is_use = act.on() == On::Use && act != Act::ExportKey;
-        let is_served = is_use || matches!(act, Act::ReadKey | Act::UseCompromised);
-        if call.is_of_home && ((is_shared && is_served) || act == Act::Random) {
+        let is_use = act.on() == On::Use && act != Permission::ExportKey;
+        let is_served = is_use || matches!(act, Permission::ReadKey | Permission::UseCompromised);
+        if call.is_of_home && ((is_shared && is_served) || act == Permission::Random) {
             return Some(self.rules.decide(call, act, target));
         }
-        let is_own = !is_shared || matches!(act, Act::ReadKey | Act::ReadAudit);
+        let is_own = !is_shared || matches!(act, Permission::ReadKey | Permission::ReadAudit);
         (call.is_of_home || !is_own).then(|| Err(self.refuse(call, act)))
     }
 
-    fn refuse(&self, call: &Call<'_>, act: Act) -> Forbidden {
+    fn refuse(&self, call: &Call<'_>, act: Permission) -> Forbidden {
         let ask_home = |()| Why::AskHome(self.addresses.clone());
         let why = call.standing.check().map_or_else(Why::Ended, ask_home);
         Forbidden { act, why }
@@ -86,7 +86,7 @@ impl Access {
     }
 
     /// In a region, the refusal of an act that only home can do.
-    pub fn ask_home(&self, act: Act) -> Option<Forbidden> {
+    pub fn ask_home(&self, act: Permission) -> Option<Forbidden> {
         let elsewhere = self.elsewhere.as_ref().map(|it| &it.addresses);
         let addresses = self.home().map(|it| &it.addresses).or(elsewhere)?;
         let why = Why::AskHome(addresses.clone());
@@ -104,7 +104,7 @@ impl Access {
     }
 
     /// In a standby or a fenced cluster: refuses the act if another cluster changes this keyring, or `*`.
-    pub(crate) fn check_is_here(&self, act: Act, keyring: &str) -> Result<(), Forbidden> {
+    pub(crate) fn check_is_here(&self, act: Permission, keyring: &str) -> Result<(), Forbidden> {
         let elsewhere = self.elsewhere.as_ref();
         match elsewhere.filter(|it| it.keyrings.contains(keyring)) {
             Some(it) => Err(Forbidden {

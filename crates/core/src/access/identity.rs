@@ -4,7 +4,7 @@ use super::Access;
 use crate::ids::{CredentialId, TimeMs};
 use crate::level::Level;
 use crate::names::PrincipalName;
-use crate::rules::{Act, Effect, Identity, Rule, Scope};
+use crate::rules::{Effect, Identity, Permission, Rule, Scope};
 
 impl Access {
     /// The URL and the audience of each `issuer` rule.
@@ -47,7 +47,7 @@ impl Access {
     /// Whether a rule denies this principal every act, everywhere. Such a principal cannot log in.
     pub fn is_shut_out(&self, principal: &PrincipalName) -> bool {
         // Only the acts of the first level count, so that all versions agree.
-        let acts = || Act::in_rules().filter(|it| it.since() == Level::FIRST);
+        let acts = || Permission::in_rules().filter(|it| it.since() == Level::FIRST);
         let denies_all =
             |it: &Rule| it.effect == Effect::Deny && acts().all(|act| it.acts.contains(act));
         self.above.about(principal).any(denies_all)

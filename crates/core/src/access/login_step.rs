@@ -6,7 +6,7 @@ use crate::codec::Later;
 use crate::descriptor::{About, Descriptor};
 use crate::ids::{Revision, TimeMs};
 use crate::limits::{KEY_SET_BYTES_MAX, RULE_BYTES_MAX};
-use crate::rules::{Act, Rule, Scope};
+use crate::rules::{Permission, Rule, Scope};
 use conclave_record::AuditOperation as Op;
 use conclave_record::details::IssuerKeys;
 use conclave_types::sha256;
@@ -46,14 +46,13 @@ impl LoginStep {
     pub(crate) fn describe(&self) -> Descriptor<'static> {
         let of = |operation, act| Descriptor::new(operation, act, About::Scope(Scope::All));
         match self {
-            Self::Refresh { issuer, keys } => {
-                of(Op::RefreshIssuer, Act::RefreshIssuer).detail(IssuerKeys {
+            Self::Refresh { issuer, keys } => of(Op::RefreshIssuer, Permission::RefreshIssuer)
+                .detail(IssuerKeys {
                     issuer: issuer.clone(),
                     sha256: sha256(keys.as_bytes()).into(),
-                })
-            }
+                }),
             // A client that lost the answer logs in again.
-            Self::LogIn { binding, .. } => of(Op::Login, Act::LogIn)
+            Self::LogIn { binding, .. } => of(Op::Login, Permission::LogIn)
                 .not_remembered()
                 .detail(format!("by `{binding}`")),
             Self::Token(step) => step.describe(),

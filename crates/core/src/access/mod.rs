@@ -44,7 +44,7 @@ pub(crate) use {
 use crate::ids::{CredentialId, Revision};
 use crate::names::PrincipalName;
 use crate::rules::{
-    Act, Call, EVERY, Effect, Forbidden, Quota, Rule, Scope, Standing, Target, Why,
+    Call, EVERY, Effect, Forbidden, Permission, Quota, Rule, Scope, Standing, Target, Why,
 };
 use book::{Book, EMPTY};
 use home::Side;
@@ -73,7 +73,7 @@ impl Access {
     pub fn decide(
         &self,
         call: &Call<'_>,
-        act: Act,
+        act: Permission,
         target: Target<'_>,
     ) -> Result<&Rule, Forbidden> {
         if let Some(decided) = self.home().and_then(|it| it.decide(call, act, target)) {
@@ -81,7 +81,7 @@ impl Access {
         }
         let refuse = |why| Forbidden { act, why };
         call.standing.check().map_err(|it| refuse(Why::Ended(it)))?;
-        if act == Act::ExportKey {
+        if act == Permission::ExportKey {
             self.check_is_here(act, target.keyring)?;
         }
         let (mut allows, mut denies, mut unmet, mut outside) = (None, None, None, None);
@@ -140,20 +140,20 @@ impl Access {
     }
 
     /// Decides a call that has no key: one for random bytes, or one with an id that does not exist.
-    pub fn decide_anywhere(&self, call: &Call<'_>, act: Act) -> Result<&Rule, Forbidden> {
+    pub fn decide_anywhere(&self, call: &Call<'_>, act: Permission) -> Result<&Rule, Forbidden> {
         if let Some(home) = self.of_home().filter(|_| call.is_of_home) {
             return home.decide_anywhere(call, act);
         }
         match call.standing {
             Standing::Ended(_) => return self.decide(call, act, Target::CLUSTER),
-            Standing::Credential(scope @ Scope::Keyring(_)) if act == Act::Random => {
+            Standing::Credential(scope @ Scope::Keyring(_)) if act == Permission::Random => {
                 return self.decide(call, act, scope.into());
             }
             Standing::Certified | Standing::LoggedIn | Standing::Credential(_) => {}
         }
         // A caller who may use some keys may learn that an id is unknown.
         let mut rules = self.allowing(call.principal, act);
-        if act != Act::Random {
+        if act != Permission::Random {
             return rules.next().ok_or(act.into());
         }
         let (mut found, mut last) = (Err(act.into()), None);
@@ -172,7 +172,7 @@ impl Access {
     pub fn allowing<'a>(
         &'a self,
         principal: &PrincipalName,
-        act: Act,
+        act: Permission,
     ) -> impl Iterator<Item = &'a Rule> {
         self.of(principal)
             .filter(move |it| it.effect == Effect::Allow && it.acts.contains(act))
@@ -236,7 +236,7 @@ impl Access {
     pub fn limits<'a>(
         &'a self,
         call: Call<'_>,
-        act: Act,
+        act: Permission,
         target: Target<'_>,
     ) -> impl Iterator<Item = (&'a Rule, Quota)> {
         self.timed(call.principal, target.keyring)
@@ -258,7 +258,11 @@ impl Access {
     }
 
     /// The `require` rules that cover an act.
-    pub fn requiring<'a>(&'a self, act: Act, target: Target<'_>) -> impl Iterator<Item = &'a Rule> {
+    pub fn requiring<'a>(
+        &'a self,
+        act: Permission,
+        target: Target<'_>,
+    ) -> impl Iterator<Item = &'a Rule> {
         let rules = self.about_everybody(target.keyring);
         rules.filter(move |it| it.requirement().is_some() && it.covers(act, target))
     }
@@ -316,15 +320,19 @@ impl Access {
     pub fn admins<'a>(&'a self, keyring: &'a str) -> impl Iterator<Item = &'a PrincipalName> {
         let rules = self
             .reaching(keyring)
-            .filter(|it| it.effect == Effect::Allow && it.acts.contains(Act::ManageAccess));
+            .filter(|it| it.effect == Effect::Allow && it.acts.contains(Permission::ManageAccess));
         // A principal may have many such rules in a row, and is judged only once.
         let mut last = None;
         let named = rules
             .filter_map(|it| it.principal.as_ref())
             .filter(move |it| last.replace(*it) != Some(*it));
         named.filter(|it| {
-            self.decide(&Call::of(it), Act::ManageAccess, Target::keyring(keyring))
-                .is_ok()
+            self.decide(
+                &Call::of(it),
+                Permission::ManageAccess,
+                Target::keyring(keyring),
+            )
+            .is_ok()
         })
     }
 

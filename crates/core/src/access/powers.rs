@@ -1,13 +1,13 @@
 //! Who can do what with a key or on a keyring, and why. `conclave access` shows this to people; no decision depends on it.
 
 use super::Access;
-use crate::rules::{Act, Condition, EVERY, Effect, Rule, Scope, Target};
+use crate::rules::{Condition, EVERY, Effect, Permission, Rule, Scope, Target};
 
 /// An act that a rule allows, and that no rule always denies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Power<'a> {
     pub rule: &'a Rule,
-    pub act: Act,
+    pub act: Permission,
     /// Denials, limits and requirements that match some of these calls.
     pub except: Vec<&'a Rule>,
 }
@@ -30,7 +30,8 @@ impl Access {
                 .filter(|it| overlap(rule, it))
                 .collect();
             // An admin of the keyring can allow everything else, so `access` counts for a key, too.
-            let is_there = |act: Act| act.on() <= target.widest() || act == Act::ManageAccess;
+            let is_there =
+                |act: Permission| act.on() <= target.widest() || act == Permission::ManageAccess;
             for act in rule
                 .acts
                 .each()

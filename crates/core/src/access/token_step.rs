@@ -6,7 +6,7 @@ use crate::descriptor::{About, Descriptor};
 use crate::ids::TimeMs;
 use crate::level::Feature;
 use crate::limits::{LONG_TOKEN_MAX_MS, TOKEN_AGE_MAX_MS, TOKEN_TTL_MAX_MS};
-use crate::rules::{Act, Authentication, Scope};
+use crate::rules::{Authentication, Permission, Scope};
 use conclave_record::AuditOperation as Op;
 use serde::{Deserialize, Serialize};
 
@@ -88,7 +88,7 @@ impl TokenStep {
         let at_most = |ttl_ms: u64| format!("for at most {} ms", self.cut_ttl(ttl_ms));
         // A client that lost the answer asks again.
         let of = |operation| {
-            Descriptor::new(operation, Act::LogIn, About::Scope(Scope::All))
+            Descriptor::new(operation, Permission::LogIn, About::Scope(Scope::All))
                 .not_remembered()
                 .needs(if self.is_long() {
                     Feature::LongVaultTokens

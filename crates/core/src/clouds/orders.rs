@@ -17,7 +17,7 @@ use crate::lifecycle::KeyState;
 use crate::limits::CLOUD_NAME_BYTES_MAX;
 use crate::names::KeyName;
 use crate::refusal::{CloudRefusal as No, Refusal, SharedThing};
-use crate::rules::{Act, Target};
+use crate::rules::{Permission, Target};
 use crate::shared::Shared;
 
 fn push(copy: &mut CloudCopy, target: &CloudTarget, key: &Key) {
@@ -124,7 +124,10 @@ impl Clouds {
         // Whoever can change the rules can take the place of the bridge.
         let guarded = [
             (order.wanted.act(), key.into()),
-            (Act::ManageAccess, Target::keyring(name.keyring_str())),
+            (
+                Permission::ManageAccess,
+                Target::keyring(name.keyring_str()),
+            ),
         ];
         let open = guarded.into_iter().find(|(act, on)| {
             at.target.needs_approvals && access.requiring(*act, *on).next().is_none()

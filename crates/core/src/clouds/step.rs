@@ -9,7 +9,7 @@ use crate::ids::{Revision, VersionNumber};
 use crate::level::Feature;
 use crate::limits::{CLOUD_REPORT_KEYS_MAX, CLOUD_VERSIONS_MAX, TEXT_BYTES_MAX};
 use crate::names::KeyName;
-use crate::rules::{Act, Scope};
+use crate::rules::{Permission, Scope};
 use conclave_record::AuditOperation as Op;
 use conclave_record::details::{CloudOrder, TargetChange};
 use serde::{Deserialize, Serialize};
@@ -79,15 +79,14 @@ impl CloudStep {
             )
         };
         let it = match self {
-            Self::AddTarget(name, it) => {
-                of(Op::AddCloudTarget, Act::ManageAccess, name).detail(TargetChange {
+            Self::AddTarget(name, it) => of(Op::AddCloudTarget, Permission::ManageAccess, name)
+                .detail(TargetChange {
                     target: name.to_string(),
                     description: it.to_string(),
                     forced: false,
-                })
-            }
+                }),
             Self::RemoveTarget { target, force } => {
-                of(Op::RemoveCloudTarget, Act::ManageAccess, target).detail(TargetChange {
+                of(Op::RemoveCloudTarget, Permission::ManageAccess, target).detail(TargetChange {
                     target: target.to_string(),
                     description: String::new(),
                     forced: *force,
@@ -109,7 +108,7 @@ impl CloudStep {
             }
             Self::Report(it) => {
                 let count = it.copies.len().saturating_add(it.others.len());
-                of(Op::ReportCloud, Act::Bridge, &it.target)
+                of(Op::ReportCloud, Permission::Bridge, &it.target)
                     .detail(format!("{} with {count} keys", it.target))
             }
         };

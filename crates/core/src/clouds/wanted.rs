@@ -1,6 +1,6 @@
 //! The state that a copy in a cloud should have.
 
-use crate::rules::Act;
+use crate::rules::Permission;
 use serde::{Deserialize, Serialize};
 
 /// The desired state of a copy, ordered by strictness.
@@ -20,11 +20,11 @@ impl Wanted {
         }
     }
 
-    pub(crate) fn act(self) -> Act {
+    pub(crate) fn act(self) -> Permission {
         match self {
-            Self::Enabled => Act::ExportKey,
-            Self::Disabled => Act::ChangeState,
-            Self::Deleted => Act::DestroyKey,
+            Self::Enabled => Permission::ExportKey,
+            Self::Disabled => Permission::ChangeState,
+            Self::Deleted => Permission::DestroyKey,
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::ids::{LogIndex, SetId, TimeMs};
 use crate::level::Feature;
 use crate::places::{Destination, RepositoryErasure};
 use crate::refusal::{HandoverRefusal, Refusal};
-use crate::rules::{Act, Actor, Scope};
+use crate::rules::{Actor, Permission, Scope};
 use crate::shared::Shared;
 use conclave_record::AuditOperation as Op;
 use serde::{Deserialize, Serialize};
@@ -39,7 +39,9 @@ pub enum BackupStep {
 
 impl BackupStep {
     pub(crate) fn describe(&self) -> Descriptor<'static> {
-        let of = |operation| Descriptor::new(operation, Act::TakeBackup, About::Scope(Scope::All));
+        let of = |operation| {
+            Descriptor::new(operation, Permission::TakeBackup, About::Scope(Scope::All))
+        };
         match self {
             // A repeated request gets another backup, so it needs another record.
             Self::Take => of(Op::TakeBackup).not_remembered(),

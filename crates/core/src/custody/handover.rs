@@ -14,7 +14,7 @@ use crate::limits::{CUSTODIANS_MAX, OVERLAP_MAX_MS, SHARE_PROVED_WITHIN_MS};
 use crate::material::Wrapped;
 use crate::names::PrincipalName;
 use crate::refusal::Missing;
-use crate::rules::{Act, Scope};
+use crate::rules::{Permission, Scope};
 use conclave_record::AuditOperation as Op;
 use conclave_record::details::LostCustodian;
 use serde::{Deserialize, Serialize};
@@ -267,16 +267,17 @@ impl HandoverStep {
         let of = |operation, act, detail: String| {
             Descriptor::new(operation, act, About::Scope(Scope::All)).detail(detail)
         };
-        let by_node = |operation, detail| of(operation, Act::ChangeCustody, detail).by(By::Node);
+        let by_node =
+            |operation, detail| of(operation, Permission::ChangeCustody, detail).by(By::Node);
         match self {
             Self::Propose { kind, .. } => of(
                 Op::ProposeHandover,
-                Act::ChangeCustody,
+                Permission::ChangeCustody,
                 kind.as_str().to_owned(),
             ),
             Self::ProposeNewSecrets { overlap_ms, .. } => of(
                 Op::ProposeHandover,
-                Act::ChangeCustody,
+                Permission::ChangeCustody,
                 replace_secrets_kind(HandoverKind::RotateRoot.as_str(), *overlap_ms),
             )
             .needs(Feature::ServiceKeyRotation),
@@ -284,10 +285,14 @@ impl HandoverStep {
                 .needs(Feature::CustodianSignatures),
             Self::Abandon { id } => of(
                 Op::AbandonHandover,
-                Act::ChangeCustody,
+                Permission::ChangeCustody,
                 format!("handover {id}"),
             ),
-            Self::Approve { id } => of(Op::ApproveHandover, Act::Unseal, format!("handover {id}")),
+            Self::Approve { id } => of(
+                Op::ApproveHandover,
+                Permission::Unseal,
+                format!("handover {id}"),
+            ),
             Self::Draw { id, drawn } => {
                 by_node(Op::DrawHandover, format!("handover {id}")).since(drawn.custody.since())
             }
@@ -299,14 +304,15 @@ impl HandoverStep {
                 by_node(Op::RewrapVersions, format!("{} versions", versions.len()))
             }
             Self::DropOldKek { kek } => by_node(Op::DropOldKek, format!("only KEK {kek} is left")),
-            Self::DeclareLost { custodian } => {
-                of(Op::DeclareCustodianLost, Act::ChangeCustody, String::new()).detail(
-                    LostCustodian {
-                        name: custodian.to_string(),
-                    },
-                )
-            }
-            Self::Discard { set } => of(Op::DiscardShare, Act::Unseal, format!("set {set}")),
+            Self::DeclareLost { custodian } => of(
+                Op::DeclareCustodianLost,
+                Permission::ChangeCustody,
+                String::new(),
+            )
+            .detail(LostCustodian {
+                name: custodian.to_string(),
+            }),
+            Self::Discard { set } => of(Op::DiscardShare, Permission::Unseal, format!("set {set}")),
         }
     }
 

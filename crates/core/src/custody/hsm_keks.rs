@@ -9,7 +9,7 @@ use crate::level::Feature;
 use crate::limits::{HSM_CARD_BYTES_MAX, HSM_KEKS_TAKEN_MAX};
 use crate::refusal::{Malformation, Refusal};
 use crate::rows::Table;
-use crate::rules::{Act, Scope};
+use crate::rules::{Permission, Scope};
 use crate::shared::Shared;
 use conclave_record::AuditOperation as Op;
 use conclave_types::sha256;
@@ -197,7 +197,7 @@ impl HsmKekEvent {
             HsmKekStep::Take(it) => (Op::TakeHsmKek, format!("of the site with fingerprint {it}")),
             HsmKekStep::Load => (Op::LoadHsmKeks, String::new()),
         };
-        Descriptor::new(operation, Act::Unseal, About::Scope(Scope::All))
+        Descriptor::new(operation, Permission::Unseal, About::Scope(Scope::All))
             .detail(words)
             .needs(Feature::HsmKeysInRegions)
     }

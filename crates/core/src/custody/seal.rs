@@ -8,7 +8,7 @@ use crate::ids::{AttemptId, SetId};
 use crate::limits::TEXT_BYTES_MAX;
 use crate::names::PrincipalName;
 use crate::refusal::Refusal;
-use crate::rules::{Act, Actor, Scope};
+use crate::rules::{Actor, Permission, Scope};
 use crate::shared::Shared;
 use conclave_record::AuditOperation as Op;
 use conclave_record::details::{Detail, UnsealAttempt};
@@ -61,35 +61,35 @@ impl CustodyEvent {
                 let detail = unseal(set, attempt).into();
                 // A repeated share may count again, for another attempt or after a restart of the node, so it needs a
                 // new audit record.
-                of(Op::SubmitShare, Act::Unseal, detail).not_remembered()
+                of(Op::SubmitShare, Permission::Unseal, detail).not_remembered()
             }
             Self::ShareRefused { custodian, .. } => {
                 let whose = custodian.as_ref().map_or("nobody known", |it| it.as_str());
                 of(
                     Op::SubmitShare,
-                    Act::Unseal,
+                    Permission::Unseal,
                     format!("share of {whose}").into(),
                 )
             }
             Self::Unsealed { set, attempt } => {
                 let detail = unseal(set, attempt).into();
-                of(Op::Unseal, Act::Unseal, detail)
+                of(Op::Unseal, Permission::Unseal, detail)
             }
             Self::Resumed => {
                 let detail = "KEKs found on the token".to_owned().into();
-                of(Op::ResumeUnsealed, Act::InitCustody, detail).by(By::PermittedOrNode)
+                of(Op::ResumeUnsealed, Permission::InitCustody, detail).by(By::PermittedOrNode)
             }
             Self::Cancelled { attempt } => {
                 let is_known = *attempt != AttemptId::default();
                 let detail = is_known.then(|| format!("attempt {attempt}"));
                 of(
                     Op::CancelUnseal,
-                    Act::Seal,
+                    Permission::Seal,
                     detail.unwrap_or_default().into(),
                 )
             }
             Self::Sealed { reason } => {
-                of(Op::Seal, Act::Seal, reason.clone().into()).by(By::PermittedOrNode)
+                of(Op::Seal, Permission::Seal, reason.clone().into()).by(By::PermittedOrNode)
             }
             Self::HsmKek(event) => event.describe(),
         }

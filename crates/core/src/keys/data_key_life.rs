@@ -7,7 +7,7 @@ use crate::descriptor::{About, Descriptor};
 use crate::ids::{DataKeyId, Revision, TimeMs};
 use crate::level::Feature;
 use crate::lifecycle::{Direction, KeyState};
-use crate::rules::Act;
+use crate::rules::Permission;
 use conclave_record::AuditOperation as Op;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -152,10 +152,14 @@ impl DataKeyChange {
 
     pub(crate) fn describe(&self) -> Descriptor<'_> {
         let operation = LifeStep::operation(self.step);
-        Descriptor::new(operation, Act::ChangeDataKey, About::DataKey(self.id))
-            .detail(describe_labels(&self.set, &self.remove))
-            .not_in_history()
-            .needs(Feature::DataKeyLifecycle)
+        Descriptor::new(
+            operation,
+            Permission::ChangeDataKey,
+            About::DataKey(self.id),
+        )
+        .detail(describe_labels(&self.set, &self.remove))
+        .not_in_history()
+        .needs(Feature::DataKeyLifecycle)
     }
 }
 

@@ -13,7 +13,7 @@ use crate::context::Labels;
 use crate::ids::{KeyId, VersionNumber};
 use crate::lifecycle::KeyState;
 use crate::names::KeyName;
-use crate::rules::{Act, Call, Scope};
+use crate::rules::{Call, Permission, Scope};
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Included, Unbounded};
@@ -157,7 +157,8 @@ impl Keys {
                 }
                 examined = examined.saturating_add(1);
                 last = Some(&key.info.name);
-                if wanted.filter.fits(key) && access.decide(call, Act::ReadKey, key.into()).is_ok()
+                if wanted.filter.fits(key)
+                    && access.decide(call, Permission::ReadKey, key.into()).is_ok()
                 {
                     page.keys.push(key);
                 }
@@ -178,8 +179,11 @@ impl Keys {
         size: usize,
     ) -> AliasPage {
         let mut page = AliasPage::default();
-        let may_see =
-            |name: &&KeyName| access.decide(call, Act::ReadKey, self.target(name)).is_ok();
+        let may_see = |name: &&KeyName| {
+            access
+                .decide(call, Permission::ReadKey, self.target(name))
+                .is_ok()
+        };
         for prefix in seen_by(access, call).within(prefix, after) {
             for name in self.alias_names(&prefix, key, after, size, may_see) {
                 let Some(view) = self.alias(name) else {
@@ -248,7 +252,7 @@ impl Keys {
 fn seen_by(access: &Access, call: &Call<'_>) -> SeenKeyrings {
     access
         .side_of(call)
-        .allowing(call.principal, Act::ReadKey)
+        .allowing(call.principal, Permission::ReadKey)
         .map(|rule| &rule.scope)
         .collect()
 }

@@ -4,7 +4,7 @@
 use crate::descriptor::{About, Descriptor};
 use crate::level::Level;
 use crate::names::KeyName;
-use crate::rules::Act;
+use crate::rules::Permission;
 use conclave_record::AuditOperation;
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +18,7 @@ pub struct SetNote {
 impl SetNote {
     pub(crate) fn describe(&self) -> Descriptor<'_> {
         let about = About::Key(&self.name, None);
-        let it = Descriptor::new(AuditOperation::SetKeyNote, Act::LabelKey, about);
+        let it = Descriptor::new(AuditOperation::SetKeyNote, Permission::LabelKey, about);
         Descriptor {
             since: Level::NEWEST,
             ..it

@@ -9,7 +9,7 @@ use crate::level::Feature;
 use crate::limits::{MEMBERS_MAX, REMOVED_MEMBERS_MAX, VOTERS_MAX};
 use crate::refusal::MemberRefusal;
 use crate::rows::{Rows, Table};
-use crate::rules::{Act, Scope};
+use crate::rules::{Permission, Scope};
 use conclave_record::AuditOperation as Op;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -93,7 +93,7 @@ impl MemberChange {
                     .unwrap_or_default();
                 of(
                     Op::AddMember,
-                    Act::ManageMembers,
+                    Permission::ManageMembers,
                     format!("{kind} {name} at {api} and {peer}{old}"),
                 )
             }
@@ -104,23 +104,23 @@ impl MemberChange {
                     Goal::Leave => Op::RemoveMembers,
                 };
                 let nodes: Vec<_> = nodes.iter().map(|id| format!("node {id}")).collect();
-                of(operation, Act::ManageMembers, nodes.join(", "))
+                of(operation, Permission::ManageMembers, nodes.join(", "))
             }
             Self::TransferLeader { to } => of(
                 Op::TransferLeader,
-                Act::TransferLeader,
+                Permission::TransferLeader,
                 format!("to node {to}"),
             ),
             Self::Claim { node, disk } => of(
                 Op::JoinCluster,
-                Act::ManageMembers,
+                Permission::ManageMembers,
                 format!("node {node}, data directory {disk}"),
             )
             .by(By::Node),
             Self::Move(all) => {
                 let all = all.iter().map(|(id, to)| format!("node {id} to {to}"));
                 let detail = all.collect::<Vec<_>>().join(", ");
-                of(Op::MoveMembers, Act::ManageMembers, detail).needs(Feature::MemberMoves)
+                of(Op::MoveMembers, Permission::ManageMembers, detail).needs(Feature::MemberMoves)
             }
         }
     }

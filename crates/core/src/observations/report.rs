@@ -9,7 +9,7 @@ use crate::level::Feature;
 use crate::limits::{
     FAILURE_SOURCES_MAX, OBSERVED_TEXT_BYTES_MAX, RELOADED_SETTINGS_MAX, TRUSTED_MAX,
 };
-use crate::rules::{Act, Scope};
+use crate::rules::{Permission, Scope};
 use conclave_record::AuditOperation as Op;
 use conclave_record::details::{FailedLogins, FailureCount, ReloadedSettings, TrustItem};
 use serde::{Deserialize, Serialize};
@@ -90,7 +90,7 @@ pub enum LoginKind {
 impl Report {
     pub(crate) fn describe(&self) -> Descriptor<'static> {
         let of = |operation| {
-            let it = Descriptor::new(operation, Act::Seal, About::Scope(Scope::All));
+            let it = Descriptor::new(operation, Permission::Seal, About::Scope(Scope::All));
             it.by(By::Node)
                 .needs(Feature::Observations)
                 .not_remembered()

@@ -3,12 +3,15 @@
 use crate::change::Change;
 use crate::keys::ImportTarget;
 use crate::material::Wrapped;
-use crate::rules::Act;
+use crate::rules::Permission;
 
 /// Material cannot wait, because its KEK may be replaced. Before a change of members or regions, a node checks who answers, and
 /// this would be a day old.
 pub(crate) fn must_be_repeated(change: &Change) -> bool {
-    matches!(change.describe().act, Act::ImportKey | Act::ManageMembers)
+    matches!(
+        change.describe().act,
+        Permission::ImportKey | Permission::ManageMembers
+    )
 }
 
 /// The change as a proposal keeps it.

@@ -4,7 +4,7 @@ use crate::algorithm::Algorithm;
 use crate::ids::VersionNumber;
 use crate::limits::CLOUD_NAME_BYTES_MAX;
 use crate::names::KeyName;
-use crate::rules::Act;
+use crate::rules::Permission;
 use conclave_record::Reason;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -44,7 +44,7 @@ pub enum CloudRefusal {
     #[error("the name in the cloud would be {name}, and the copy of key {other} has this name")]
     NameTaken { name: String, other: KeyName },
     #[error("this target needs approvals, and no `require` rule covers `{}` here", .0.as_str())]
-    Unguarded(Act),
+    Unguarded(Permission),
     #[error("version {version} cannot be changed alone: {why}")]
     Version { version: VersionNumber, why: String },
     #[error(

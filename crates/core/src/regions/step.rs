@@ -12,7 +12,7 @@ use crate::ids::{ClusterId, Fingerprint, Revision, SetId};
 use crate::level::{Feature, Level};
 use crate::limits::{CUSTODIAN_SIGNATURE_BYTES_MAX, LEASE_MS, QUOTA_PERCENT};
 use crate::names::{KeyringName, RegionName};
-use crate::rules::{Act, Scope};
+use crate::rules::{Permission, Scope};
 use conclave_record::details::Sharing;
 use conclave_record::{AuditOperation as Op, DurationMs};
 use conclave_types::Trust;
@@ -161,20 +161,20 @@ impl RegionStep {
         let of = |operation, act| Descriptor::new(operation, act, About::Scope(Scope::All));
         let on = |operation, act, keyring: &KeyringName| Descriptor::new(operation, act, About::Scope(Scope::Keyring(keyring.clone())));
         let it = match self {
-            Self::Add { .. } => of(Op::AddRegion, Act::ManageMembers),
-            Self::Approve { .. } => of(Op::ApproveRegion, Act::Unseal),
-            Self::Remove { .. } => of(Op::RemoveRegion, Act::ManageMembers),
-            Self::Share { keyring, .. } => on(Op::ShareKeyring, Act::ExportKey, keyring),
-            Self::ShareWithSecondSite { keyring, .. } => on(Op::ShareKeyring, Act::ExportKey, keyring).needs(Feature::SecondSite),
-            Self::Unshare { keyring, .. } => on(Op::UnshareKeyring, Act::ManageAccess, keyring),
-            Self::Follow { .. } => of(Op::FollowHome, Act::ManageMembers),
-            Self::Leave => of(Op::LeaveHome, Act::ManageMembers),
-            Self::TakeOver(_) => of(Op::ApproveTakeover, Act::Unseal),
-            Self::Sign { .. } => of(Op::ApproveRegion, Act::Unseal).needs(Feature::CustodianSignatures),
-            Self::Decide(decision, _) => of(operation_of(decision), Act::Unseal).needs(Feature::HandBack),
-            Self::ProposePair(_) => of(Op::ProposePair, Act::ManageMembers).needs(Feature::Pairs),
-            Self::ApprovePair(..) => of(Op::ApprovePair, Act::Unseal).needs(Feature::Pairs),
-            Self::SwitchOver(_) => of(Op::SwitchOver, Act::ManageMembers).needs(Feature::Pairs),
+            Self::Add { .. } => of(Op::AddRegion, Permission::ManageMembers),
+            Self::Approve { .. } => of(Op::ApproveRegion, Permission::Unseal),
+            Self::Remove { .. } => of(Op::RemoveRegion, Permission::ManageMembers),
+            Self::Share { keyring, .. } => on(Op::ShareKeyring, Permission::ExportKey, keyring),
+            Self::ShareWithSecondSite { keyring, .. } => on(Op::ShareKeyring, Permission::ExportKey, keyring).needs(Feature::SecondSite),
+            Self::Unshare { keyring, .. } => on(Op::UnshareKeyring, Permission::ManageAccess, keyring),
+            Self::Follow { .. } => of(Op::FollowHome, Permission::ManageMembers),
+            Self::Leave => of(Op::LeaveHome, Permission::ManageMembers),
+            Self::TakeOver(_) => of(Op::ApproveTakeover, Permission::Unseal),
+            Self::Sign { .. } => of(Op::ApproveRegion, Permission::Unseal).needs(Feature::CustodianSignatures),
+            Self::Decide(decision, _) => of(operation_of(decision), Permission::Unseal).needs(Feature::HandBack),
+            Self::ProposePair(_) => of(Op::ProposePair, Permission::ManageMembers).needs(Feature::Pairs),
+            Self::ApprovePair(..) => of(Op::ApprovePair, Permission::Unseal).needs(Feature::Pairs),
+            Self::SwitchOver(_) => of(Op::SwitchOver, Permission::ManageMembers).needs(Feature::Pairs),
         };
         let keeps_keys = matches!(self, Self::Add { offer, .. } if offer.later != Later::default());
         let it = it.needs(if keeps_keys { Feature::HandBack } else { Feature::Regions });

@@ -1,7 +1,7 @@
 //! Who makes a change.
 
-use super::act::Act;
 use super::forbidden::Forbidden;
+use super::permission::Permission;
 use crate::names::PrincipalName;
 use conclave_types::Authentication;
 use serde::{Deserialize, Serialize};
@@ -19,7 +19,7 @@ impl Actor {
     pub(crate) fn principal(&self) -> Result<&PrincipalName, Forbidden> {
         match self {
             Self::Principal(name, _) => Ok(name),
-            Self::Node => Err(Act::Unseal.into()),
+            Self::Node => Err(Permission::Unseal.into()),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! A call, as far as rules can depend on it: who calls, and about what.
 
-use super::act::{Act, On};
 use super::authentication::Standing;
+use super::permission::{On, Permission};
 use super::scope::{EVERY, Scope};
 use crate::context::{EncryptionContext, Labels, Pairs};
 use crate::ids::TimeMs;
@@ -63,7 +63,7 @@ impl<'a> Target<'a> {
 
     /// The keyring or the cluster, if the act is about more than this target.
     #[must_use]
-    pub fn widened_for(self, act: Act) -> Self {
+    pub fn widened_for(self, act: Permission) -> Self {
         match act.on() {
             On::Use | On::Key => self,
             On::Keyring => Self::keyring(self.keyring),

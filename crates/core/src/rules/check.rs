@@ -1,7 +1,7 @@
 //! Why a line is no rule.
 
-use super::act::{Act, On};
 use super::identity::{SPIFFE, trust_domain};
+use super::permission::{On, Permission};
 use super::rule::{ACTS, Condition, Effect, Identity, Rule};
 use super::scope::Scope;
 use crate::limits::{APPROVERS_MAX, RULE_BYTES_MAX, RULE_CONDITIONS_MAX};
@@ -16,9 +16,9 @@ pub enum RuleError {
     Name(#[from] NameError),
     #[error(
         "there is no act {:?}: the acts are {}. A rule can also name the roles user, operator, admin and all",
-        .0, Act::in_rules().map(Act::as_str).collect::<Vec<_>>().join(", ")
+        .0, Permission::in_rules().map(Permission::as_str).collect::<Vec<_>>().join(", ")
     )]
-    Act(String),
+    Permission(String),
     #[error(
         "a rule is one line, with at most {RULE_BYTES_MAX} bytes and {RULE_CONDITIONS_MAX} conditions"
     )]
@@ -31,7 +31,7 @@ pub enum RuleError {
     #[error("`allow *` cannot have `access`, `admin` or `all`: name a principal")]
     EverybodyAdmin,
     #[error("the rule would never apply to `{}`: {}", .0.as_str(), .1)]
-    Idle(Act, &'static str),
+    Idle(Permission, &'static str),
     #[error(
         "all conditions must hold together, so write one rule for each value, network or range of hours"
     )]
@@ -40,7 +40,7 @@ pub enum RuleError {
         "`require M of` needs M from 2 upwards. Name more than M approvers, because one may lose a key, but at most {APPROVERS_MAX}"
     )]
     Approvers,
-    #[error("a `require` rule has no conditions and no roles, and its acts are {}", ACTS.map(Act::as_str).join(", "))]
+    #[error("a `require` rule has no conditions and no roles, and its acts are {}", ACTS.map(Permission::as_str).join(", "))]
     Requirement,
     #[error(
         "an `enrol` rule names one principal, is on a keyring or on `*`, and has no conditions"
@@ -119,7 +119,7 @@ fn check_identity(identity: &Identity) -> Result<(), RuleError> {
 }
 
 fn check_acts(rule: &Rule) -> Result<(), RuleError> {
-    if rule.acts.contains(Act::ManageAccess) && !rule.is_limit() {
+    if rule.acts.contains(Permission::ManageAccess) && !rule.is_limit() {
         // A denial on one key leaves `access` alone, so it misleads nobody.
         let allows = rule.effect == Effect::Allow;
         if !rule.when.is_empty() || (allows && matches!(rule.scope, Scope::Key(_))) {

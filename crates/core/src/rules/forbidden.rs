@@ -1,7 +1,7 @@
 //! Why the rules refuse a call. A caller reads only rules about itself, and reads a denial only if another rule allows the act.
 
-use super::act::{Act, On};
 use super::authentication::Ended;
+use super::permission::{On, Permission};
 use super::rule::Rule;
 use super::scope::Scope;
 use serde::{Deserialize, Serialize};
@@ -10,7 +10,7 @@ use thiserror::Error;
 #[derive(Clone, Debug, Error, PartialEq, Eq, Serialize, Deserialize)]
 #[error("the caller may not {}: {}", self.words(), self.explain())]
 pub struct Forbidden {
-    pub act: Act,
+    pub act: Permission,
     pub why: Why,
 }
 
@@ -43,7 +43,7 @@ impl Forbidden {
         let act = self.act.as_str();
         match &self.why {
             Why::NoRule => match self.act.on() {
-                On::Nothing if self.act == Act::Approve => {
+                On::Nothing if self.act == Permission::Approve => {
                     "this needs an open proposal that names the caller".to_owned()
                 }
                 On::Nothing => "this needs a custodian".to_owned(),
@@ -88,8 +88,8 @@ impl Forbidden {
     }
 }
 
-impl From<Act> for Forbidden {
-    fn from(act: Act) -> Self {
+impl From<Permission> for Forbidden {
+    fn from(act: Permission) -> Self {
         Self {
             act,
             why: Why::NoRule,

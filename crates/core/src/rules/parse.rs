@@ -1,7 +1,7 @@
 //! Reads rules from text.
 
-use super::act::{Act, Acts};
 use super::check::{RuleError, check};
+use super::permission::{Permission, PermissionSet};
 use super::rule::{Condition, Effect, Hours, Identity, Quota, Requirement, Rule};
 use super::scope::{EVERY, Scope};
 use super::words::{
@@ -40,7 +40,7 @@ impl FromStr for Scope {
     }
 }
 
-impl FromStr for Act {
+impl FromStr for Permission {
     type Err = RuleError;
 
     fn from_str(name: &str) -> Result<Self, RuleError> {
@@ -51,7 +51,7 @@ impl FromStr for Act {
 }
 
 fn unknown_act(name: &str) -> RuleError {
-    RuleError::Act(name.chars().take(32).collect())
+    RuleError::Permission(name.chars().take(32).collect())
 }
 
 /// The rest of a line.
@@ -70,7 +70,7 @@ impl<'a> Words<'a> {
             "limit" => (self.subject()?, self.acts()?, Effect::Limit(self.quota()?)),
             "enrol" => (
                 self.subject()?,
-                Acts::default(),
+                PermissionSet::default(),
                 self.take(
                     "a fingerprint as `ssh-keygen -l` prints it: `SHA256:…`",
                     fingerprint,
@@ -80,7 +80,7 @@ impl<'a> Words<'a> {
                 let effect = Effect::Require(self.requirement()?);
                 (None, self.acts()?, effect)
             }
-            "admit" => (self.subject()?, Acts::default(), Effect::Admit),
+            "admit" => (self.subject()?, PermissionSet::default(), Effect::Admit),
             "close" => {
                 return Ok(Rule::bare(
                     Effect::Close,
@@ -162,8 +162,8 @@ impl<'a> Words<'a> {
             .transpose()?)
     }
 
-    fn acts(&mut self) -> Result<Acts, RuleError> {
-        let mut acts = Acts::default();
+    fn acts(&mut self) -> Result<PermissionSet, RuleError> {
+        let mut acts = PermissionSet::default();
         self.list(",", |words| {
             let name = words.any("an act or a role")?;
             acts = acts.with(name).ok_or_else(|| unknown_act(name))?;

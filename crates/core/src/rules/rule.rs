@@ -1,7 +1,7 @@
 //! A rule, and the calls that it matches. Matching cannot fail: something that is absent equals nothing.
 
-use super::act::{Act, Acts, On};
 use super::call::{Call, Target, has};
+use super::permission::{On, Permission, PermissionSet};
 use super::scope::{EVERY, Scope};
 use crate::codec::Later;
 use crate::ids::{CredentialId, TimeMs};
@@ -20,7 +20,7 @@ pub struct Rule {
     pub effect: Effect,
     /// `None` for everybody.
     pub principal: Option<PrincipalName>,
-    pub acts: Acts,
+    pub acts: PermissionSet,
     pub scope: Scope,
     /// All conditions must hold. They are sorted, and none comes twice. A set would take ten times the memory, and decisions wait for
     /// memory most of the time.
@@ -69,7 +69,7 @@ impl Rule {
     pub(crate) fn first_admin(principal: PrincipalName) -> Self {
         Self {
             principal: Some(principal),
-            acts: Acts::ADMIN,
+            acts: PermissionSet::ADMIN,
             ..Self::bare(Effect::Allow, Scope::All)
         }
     }
@@ -78,7 +78,7 @@ impl Rule {
         Self {
             effect,
             principal: None,
-            acts: Acts::default(),
+            acts: PermissionSet::default(),
             scope,
             when: Box::default(),
             later: Later::default(),
@@ -102,18 +102,20 @@ impl Rule {
     /// The level that a cluster needs for this rule.
     pub(crate) fn since(&self) -> Level {
         let since = |act| match (self.requirement(), act) {
-            (Some(_), Act::ImportKey | Act::ManageMembers) => Feature::MoreDualControl.level(),
+            (Some(_), Permission::ImportKey | Permission::ManageMembers) => {
+                Feature::MoreDualControl.level()
+            }
             _ => act.since(),
         };
         self.acts.named().map(since).fold(Level::FIRST, Level::max)
     }
 
     /// For a rule on the target's keyring, or on `*`.
-    pub(crate) fn covers(&self, act: Act, target: Target<'_>) -> bool {
+    pub(crate) fn covers(&self, act: Permission, target: Target<'_>) -> bool {
         self.acts.contains(act) && !matches!(&self.scope, Scope::Key(key) if !target.is_key(key))
     }
 
-    pub(crate) fn holds(&self, call: &Call<'_>, act: Act, target: Target<'_>) -> bool {
+    pub(crate) fn holds(&self, call: &Call<'_>, act: Permission, target: Target<'_>) -> bool {
         self.when.iter().all(|it| it.holds(call, act, target))
     }
 
@@ -128,7 +130,7 @@ impl Rule {
     }
 
     pub(crate) fn allows_forwarding(&self) -> bool {
-        self.effect == Effect::Allow && self.acts.named().any(|it| it == Act::Forward)
+        self.effect == Effect::Allow && self.acts.named().any(|it| it == Permission::Forward)
     }
 
     pub(crate) fn is_limit(&self) -> bool {
@@ -148,7 +150,7 @@ impl Rule {
     }
 
     /// Whether this rule can ever match a call with this act.
-    pub(crate) fn suits(&self, act: Act) -> bool {
+    pub(crate) fn suits(&self, act: Permission) -> bool {
         let suits = |it: &Condition| match it {
             Condition::Context { .. } => act.has_context(),
             Condition::Label { .. } => act.on() <= On::Key,
@@ -174,7 +176,7 @@ impl Scope {
 }
 
 impl Condition {
-    pub(crate) fn holds(&self, call: &Call<'_>, act: Act, target: Target<'_>) -> bool {
+    pub(crate) fn holds(&self, call: &Call<'_>, act: Permission, target: Target<'_>) -> bool {
         match self {
             Self::Context { name, value } => act.has_context() && has(call.context, name, value),
             Self::Label { name, value } => target.has_label(name, value),
@@ -250,20 +252,20 @@ pub struct Requirement {
 }
 
 /// The acts that a `require` rule can name.
-pub const ACTS: [Act; 13] = [
-    Act::ExportKey,
-    Act::ChangeState,
-    Act::Deactivate,
-    Act::LabelKey,
-    Act::ManageAliases,
-    Act::DestroyKey,
-    Act::DeleteDataKey,
-    Act::ManageAccess,
-    Act::ForgetPersonalData,
-    Act::RefreshIssuer,
-    Act::Compromise,
-    Act::ImportKey,
-    Act::ManageMembers,
+pub const ACTS: [Permission; 13] = [
+    Permission::ExportKey,
+    Permission::ChangeState,
+    Permission::Deactivate,
+    Permission::LabelKey,
+    Permission::ManageAliases,
+    Permission::DestroyKey,
+    Permission::DeleteDataKey,
+    Permission::ManageAccess,
+    Permission::ForgetPersonalData,
+    Permission::RefreshIssuer,
+    Permission::Compromise,
+    Permission::ImportKey,
+    Permission::ManageMembers,
 ];
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -12,7 +12,7 @@ use crate::members::{Member, MemberChange};
 use crate::names::PrincipalName;
 use crate::proposal::Proposal;
 use crate::refusal::ApprovalRefusal;
-use crate::rules::{ACTS, Act, Effect, Rule, Target};
+use crate::rules::{ACTS, Effect, Permission, Rule, Target};
 use conclave_record::Signature;
 use conclave_types::{Signed, sha256};
 use std::collections::BTreeSet;
@@ -52,9 +52,9 @@ impl State {
         };
         // `state` has never covered data keys. An import that shortens a guarded loan is refused, and does not wait.
         if matches!(change, Change::DataKey(it) if it.step == Some(LifeStep::MarkCompromised)) {
-            return naming(Act::Compromise);
+            return naming(Permission::Compromise);
         } else if matches!(change, Change::Import { .. }) {
-            return naming(Act::ImportKey);
+            return naming(Permission::ImportKey);
         }
         if !ACTS.contains(&it.act) || self.is_harmless(change) {
             return BTreeSet::new();
@@ -66,7 +66,7 @@ impl State {
         let labels = self
             .guarded_labels(change)
             .into_keys()
-            .map(|keyring| (Act::ManageAccess, Target::keyring(keyring)));
+            .map(|keyring| (Permission::ManageAccess, Target::keyring(keyring)));
         let mut rules: BTreeSet<_> = acts
             .chain(labels)
             .flat_map(|(act, target)| self.access.requiring(act, target))
@@ -76,9 +76,12 @@ impl State {
         {
             // Also the rules that guard the export of single keys.
             let guards =
-                |it: &&Rule| it.requirement().is_some() && it.acts.contains(Act::ExportKey);
+                |it: &&Rule| it.requirement().is_some() && it.acts.contains(Permission::ExportKey);
             rules.extend(self.access.reaching(keyring.as_str()).filter(guards));
-            rules.extend(self.access.requiring(Act::ManageMembers, Target::CLUSTER));
+            rules.extend(
+                self.access
+                    .requiring(Permission::ManageMembers, Target::CLUSTER),
+            );
         }
         // A `require` rule guards the keys that can meet it.
         if let Change::Rules(change) = change

@@ -14,7 +14,7 @@ use crate::lifecycle::Transition;
 use crate::names::{KeyringName, PrincipalName};
 use crate::refusal::Refusal;
 use crate::rules::{
-    Act, Actor, Authentication, Call, Ended, Forbidden, Scope, Standing, Target, Why,
+    Actor, Authentication, Call, Ended, Forbidden, Permission, Scope, Standing, Target, Why,
 };
 use std::collections::BTreeMap;
 
@@ -101,7 +101,7 @@ impl State {
             return Err(it.act.into());
         }
         // Some changes need only a name, and home can give any name.
-        let logs_in = it.act == Act::LogIn && matches!(change, Change::Login(_));
+        let logs_in = it.act == Permission::LogIn && matches!(change, Change::Login(_));
         if let Some(refusal) = self
             .access
             .ask_home(it.act)
@@ -112,12 +112,12 @@ impl State {
         let refuse = |why| Forbidden { act: it.act, why };
         let has_name = matches!(change, Change::Console(step) if !step.is_by_stranger())
             || matches!(change, Change::Login(LoginStep::Token(step)) if step.verified().is_none());
-        if it.act == Act::LogIn && !has_name {
+        if it.act == Permission::LogIn && !has_name {
             // The node has verified a token or a passkey. The step checks the rest.
             return Ok(());
         }
         call.standing.check().map_err(|it| refuse(Why::Ended(it)))?;
-        if it.act == Act::LogIn || self.is_about_own_proposal(call, change) {
+        if it.act == Permission::LogIn || self.is_about_own_proposal(call, change) {
             return Ok(());
         }
         let is_custodian = it.by == By::Anybody
@@ -126,7 +126,7 @@ impl State {
         if is_custodian && call.standing == Standing::Certified {
             return Ok(());
         }
-        if is_custodian && it.act == Act::Unseal {
+        if is_custodian && it.act == Permission::Unseal {
             return Err(refuse(Why::NotCertified));
         }
         self.check_is_here(&it, change)?;
@@ -145,7 +145,7 @@ impl State {
                 is_above: keyring == Scope::All.keyring(),
             };
             self.access
-                .decide(call, Act::ManageAccess, Target::keyring(keyring))
+                .decide(call, Permission::ManageAccess, Target::keyring(keyring))
                 .map_err(|it| Forbidden { why: why(), ..it })?;
         }
         Ok(())
@@ -180,9 +180,9 @@ impl State {
     /// date would be a way round the rules for a removal, and a re-wrap policy round those for `deactivate`.
     pub(super) fn needed_acts(
         &self,
-        own: Act,
+        own: Permission,
         change: &Change,
-    ) -> impl Iterator<Item = Act> + use<> {
+    ) -> impl Iterator<Item = Permission> + use<> {
         let knows_deactivate = self.has(Feature::DeactivatePermission);
         let deactivates = knows_deactivate
             && matches!(change, Change::SetRewrap { policy, .. } if policy.deactivate_old);
@@ -191,9 +191,9 @@ impl State {
         let is_deactivation = knows_deactivate && is_step(Transition::Deactivate);
         // At level 3, such a policy also needs `state`.
         let own = if is_deactivation || (deactivates && self.has(Feature::CompromisePermission)) {
-            Act::Deactivate
+            Permission::Deactivate
         } else if is_step(Transition::MarkCompromised) && self.has(Feature::CompromisePermission) {
-            Act::Compromise
+            Permission::Compromise
         } else {
             own
         };
@@ -201,14 +201,14 @@ impl State {
             || matches!(change, Change::Cloud(step) if matches!(&**step, CloudStep::Order(it) if self.clouds.order_changes_state(it)))
             || matches!(change, Change::ScheduleDestruction { name, version, .. } if self.keys.is_in_service(name, *version));
         let shortens = matches!(change, Change::Import { target: ImportTarget::Loan { name, loan, .. }, .. } if self.keys.shortens_loan(name, loan));
-        let destroy = shortens.then_some(Act::DestroyKey);
+        let destroy = shortens.then_some(Permission::DestroyKey);
         // A region gets the rules of the keyring, and also the keys that are not exportable.
         let shares = matches!(change, Change::Region(step) if step.shared().is_some());
         std::iter::once(own)
-            .chain(shares.then_some(Act::ManageAccess))
+            .chain(shares.then_some(Permission::ManageAccess))
             .chain(destroy)
-            .chain((needs_state || shortens).then_some(Act::ChangeState))
-            .chain(deactivates.then_some(Act::Deactivate))
+            .chain((needs_state || shortens).then_some(Permission::ChangeState))
+            .chain(deactivates.then_some(Permission::Deactivate))
     }
 
     /// `None` for a change of the whole cluster, or of a data key that does not exist.

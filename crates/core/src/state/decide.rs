@@ -7,7 +7,7 @@ use crate::keys::{DataKey, Key, KeyVersion};
 use crate::lifecycle::{Direction, KeyState};
 use crate::limits::QUOTA_REFUSAL_LATE_MS;
 use crate::names::KeyName;
-use crate::rules::{Act, Call, Forbidden, Rule, Target};
+use crate::rules::{Call, Forbidden, Permission, Rule, Target};
 use crate::uses::{Denial, Operation, UsePermit, UseRecord, UsedKey};
 
 impl State {
@@ -23,7 +23,7 @@ impl State {
     ) -> Result<UsePermit<'_>, Denial> {
         let is_destination = operation == Operation::ReEncrypt && direction == Direction::Protect;
         let act = if is_destination {
-            Act::Encrypt
+            Permission::Encrypt
         } else {
             operation.act()
         };
@@ -54,7 +54,7 @@ impl State {
         name: &KeyName,
         version: Option<VersionNumber>,
     ) -> Result<UsePermit<'_>, Denial> {
-        let (key, alias) = self.find_for(call, Act::ExportKey, name)?;
+        let (key, alias) = self.find_for(call, Permission::ExportKey, name)?;
         if !key.info.exportable {
             return Err(Denial::NotExportable(key.info.name.clone()));
         }
@@ -69,7 +69,7 @@ impl State {
         version: VersionNumber,
         target: &KeyName,
     ) -> Result<UsePermit<'_>, Denial> {
-        let found = self.find_for(call, Act::Bridge, name)?;
+        let found = self.find_for(call, Permission::Bridge, name)?;
         if !self.clouds.is_awaited(&self.keys, name, version, target) {
             return Err(Denial::NotDue {
                 name: name.clone(),
@@ -107,7 +107,9 @@ impl State {
             });
         }
         if state == KeyState::Compromised {
-            let decision = self.access.decide(call, Act::UseCompromised, key.into());
+            let decision = self
+                .access
+                .decide(call, Permission::UseCompromised, key.into());
             decision.map_err(|why| Denial::Compromised { what: what(), why })?;
         }
         Ok(())
@@ -156,7 +158,7 @@ impl State {
             (&record.key, record.operation.act(), &record.context),
             (
                 &record.destination,
-                Act::Encrypt,
+                Permission::Encrypt,
                 record.context_of_destination(),
             ),
         ];
@@ -202,7 +204,11 @@ impl State {
     pub fn refuse_use_of(&self, key: &Key, call: Call<'_>, record: &UseRecord) -> Denial {
         let (name, operation) = (key.info.name.clone(), record.operation);
         let (act, used, context) = match &record.destination {
-            Some(it) => (Act::Encrypt, Some(it), record.context_of_destination()),
+            Some(it) => (
+                Permission::Encrypt,
+                Some(it),
+                record.context_of_destination(),
+            ),
             None => (operation.act(), record.key.as_ref(), &record.context),
         };
         let context = Some(context);
@@ -231,7 +237,7 @@ impl State {
     fn find_for(
         &self,
         call: &Call<'_>,
-        act: Act,
+        act: Permission,
         name: &KeyName,
     ) -> Result<(&Key, Option<&KeyName>), Denial> {
         let found = self.keys.named(name);
@@ -262,7 +268,7 @@ impl State {
         let version = key.versions.get(number).ok_or_else(missing)?;
         let may_use_compromised = || {
             self.access
-                .decide(call, Act::UseCompromised, key.into())
+                .decide(call, Permission::UseCompromised, key.into())
                 .map(drop)
         };
         check_state(key, number, version, direction, may_use_compromised)?;

@@ -7,7 +7,7 @@ use crate::ids::{Fingerprint, Revision};
 use crate::names::{PrincipalName, RegionName};
 use crate::regions::{Home, LinkState, Share, Topic};
 use crate::rules::{
-    Act, Authentication, Call, EVERY, Forbidden, On, Rule, Standing, Target, Vouched,
+    Authentication, Call, EVERY, Forbidden, On, Permission, Rule, Standing, Target, Vouched,
 };
 use std::borrow::Cow;
 
@@ -116,10 +116,10 @@ impl State {
             None if matches!(change, Change::DataKey(_) | Change::DeleteDataKey { .. }) => {
                 return Ok(());
             }
-            Some(_) | None => return Err(Act::Forward.into()),
+            Some(_) | None => return Err(Permission::Forward.into()),
         };
         self.check_forwarding(link, &topic, call)
-            .map_err(|_| Act::Forward.into())
+            .map_err(|_| Permission::Forward.into())
     }
 
     /// For the audit log, as in `mtls` or `mtls via eu`.
@@ -149,7 +149,10 @@ impl State {
             let target = Target::keyring(keyring);
             let mut rules = self.access.about(&region, keyring);
             rules.any(Rule::allows_forwarding)
-                && self.access.decide(&call, Act::Forward, target).is_ok()
+                && self
+                    .access
+                    .decide(&call, Permission::Forward, target)
+                    .is_ok()
         })
     }
 }

@@ -15,7 +15,7 @@ use crate::observations::Observations;
 use crate::places::Places;
 use crate::refusal::{Refusal, SharedThing};
 use crate::regions::Regions;
-use crate::rules::{Act, Authentication, Rule, Standing};
+use crate::rules::{Authentication, Permission, Rule, Standing};
 use std::collections::BTreeSet;
 
 impl State {
@@ -151,7 +151,7 @@ impl State {
         let is_of_home = self.access.is_of_home(key.keyring_str());
         if let Some(refusal) = self
             .access
-            .ask_home(Act::ChangeDataKey)
+            .ask_home(Permission::ChangeDataKey)
             .filter(|_| is_of_home)
         {
             return Err(refusal.into());

@@ -9,7 +9,7 @@ use crate::lifecycle::KeyState;
 use crate::names::KeyName;
 use crate::refusal::RegionRefusal;
 use crate::regions::Share;
-use crate::rules::{Act, Call, Condition, Effect, Rule, Target};
+use crate::rules::{Call, Condition, Effect, Permission, Rule, Target};
 
 impl State {
     /// Refuses to share a keyring that has a key whose export a rule denies to this caller. A new lease sends no key.
@@ -25,7 +25,8 @@ impl State {
             .links()
             .get(name)
             .and_then(|it| it.shares.get(keyring));
-        let is_denial = |it: &&Rule| it.effect == Effect::Deny && it.acts.contains(Act::ExportKey);
+        let is_denial =
+            |it: &&Rule| it.effect == Effect::Deny && it.acts.contains(Permission::ExportKey);
         let denials: Vec<_> = self
             .access
             .about(call.principal, keyring.as_str())
@@ -37,7 +38,7 @@ impl State {
         let prefix = format!("{keyring}/");
         let has_material = |key: &&Key| key.info.state != KeyState::Destroyed;
         for key in self.keys.list(&prefix, None).filter(has_material) {
-            let (act, target) = (Act::ExportKey, key.into());
+            let (act, target) = (Permission::ExportKey, key.into());
             if let Some(rule) = denials
                 .iter()
                 .find(|it| it.covers(act, target) && it.holds(call, act, target))
@@ -105,7 +106,7 @@ impl State {
         let mut rules = self.access.about_everybody(name.keyring_str());
         let denial = rules.find(|it| {
             it.effect == Effect::Deny
-                && it.covers(Act::ExportKey, target)
+                && it.covers(Permission::ExportKey, target)
                 && it.when.iter().all(holds)
         });
         denial.map_or(Ok(()), |it| {

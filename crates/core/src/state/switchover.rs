@@ -8,7 +8,7 @@ use crate::limits::{REGIONS_MAX, SWITCHOVER_MS};
 use crate::names::{KeyringName, RegionName};
 use crate::refusal::{PairRefusal, Refusal, RegionRefusal};
 use crate::regions::{Handover, Home, Moved, Position, Request};
-use crate::rules::{Act, EVERY};
+use crate::rules::{EVERY, Permission};
 use conclave_record::AuditOperation as Op;
 use std::collections::BTreeMap;
 
@@ -38,7 +38,7 @@ impl State {
         if is_home == (*site == partner.own_name) {
             return Ok(());
         }
-        if let Some(refusal) = self.access.ask_home(Act::ManageMembers) {
+        if let Some(refusal) = self.access.ask_home(Permission::ManageMembers) {
             return Err(refusal.into());
         }
         self.check_switchover()?;

@@ -21,7 +21,7 @@ use crate::keys::{DataKeyUse, KeyInfo, level_of_data_key};
 use crate::level::{Feature, Level};
 use crate::names::{KeyName, PrincipalName};
 use crate::refusal::UseRefusal;
-use crate::rules::{Act, Authentication};
+use crate::rules::{Authentication, Permission};
 use conclave_record::AuditOperation;
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
@@ -38,9 +38,9 @@ macro_rules! operations {
         impl Operation {
             pub const ALL: &[Self] = &[$(Self::$operation,)+];
 
-            fn row(self) -> (AuditOperation, u32, Option<Purpose>, Act) {
+            fn row(self) -> (AuditOperation, u32, Option<Purpose>, Permission) {
                 match self {
-                    $(Self::$operation => (AuditOperation::$operation, $since, $purpose, Act::$act),)+
+                    $(Self::$operation => (AuditOperation::$operation, $since, $purpose, Permission::$act),)+
                 }
             }
         }
@@ -79,7 +79,7 @@ impl Operation {
     }
 
     /// What the caller does with the first key. With a second key, the caller encrypts.
-    pub fn act(self) -> Act {
+    pub fn act(self) -> Permission {
         self.row().3
     }
 

@@ -7,8 +7,8 @@ use conclave_core::members::{Addresses, Goal, Member, MemberChange, Moved};
 use conclave_core::places::{BackupJob, Destination, Leftover, RepositoryErasure};
 use conclave_core::refusal::{HandoverRefusal, MemberRefusal};
 use conclave_core::{
-    Act, Actor, Body, Change, Command, DiskId, JobId, KekNumber, KeyId, KeyName, Later, LogIndex,
-    NodeId, PlaceId, Refusal, Revision, SetId, TimeMs, VersionNumber,
+    Actor, Body, Change, Command, DiskId, JobId, KekNumber, KeyId, KeyName, Later, LogIndex,
+    NodeId, Permission, PlaceId, Refusal, Revision, SetId, TimeMs, VersionNumber,
 };
 
 pub(crate) fn commands() -> Vec<(&'static str, Command)> {
@@ -236,7 +236,7 @@ fn handovers() -> Vec<Asked> {
 /// The last variants, so that nobody inserts one before them.
 pub(crate) fn refusals() -> [Refusal; 5] {
     [
-        Refusal::PermissionDenied(Act::ChangeCustody.into()),
+        Refusal::PermissionDenied(Permission::ChangeCustody.into()),
         MemberRefusal::Claimed(NodeId(300)).into(),
         HandoverRefusal::TooMany.into(),
         conclave_core::refusal::ApprovalRefusal::Twice.into(),

@@ -3,8 +3,8 @@
 use crate::golden::values::{CUSTODIANS, key_name, principal};
 use conclave_core::refusal::{LimitedThing, Malformation, SharedThing};
 use conclave_core::{
-    Act, AuditSequence, DataKeyId, ImportJobId, KeyName, KeyState, KeyringName, Level, Missing,
-    Protection, Purpose, Refusal, TimeMs, Transition, VersionNumber,
+    AuditSequence, DataKeyId, ImportJobId, KeyName, KeyState, KeyringName, Level, Missing,
+    Permission, Protection, Purpose, Refusal, TimeMs, Transition, VersionNumber,
 };
 
 pub(crate) fn refusals() -> Vec<Refusal> {
@@ -33,13 +33,13 @@ pub(crate) fn refusals() -> Vec<Refusal> {
     ];
     all.extend(
         [
-            Act::CreateKey,
-            Act::RotateKey,
-            Act::ChangeState,
-            Act::ManageAccess,
-            Act::InitCustody,
-            Act::Seal,
-            Act::Unseal,
+            Permission::CreateKey,
+            Permission::RotateKey,
+            Permission::ChangeState,
+            Permission::ManageAccess,
+            Permission::InitCustody,
+            Permission::Seal,
+            Permission::Unseal,
         ]
         .map(|act| Refusal::PermissionDenied(act.into())),
     );
@@ -64,7 +64,7 @@ pub(crate) fn refusals() -> Vec<Refusal> {
 pub(crate) fn later_refusals() -> Vec<Refusal> {
     vec![
         Refusal::Malformed(Malformation::Transition),
-        Refusal::PermissionDenied(Act::DestroyKey.into()),
+        Refusal::PermissionDenied(Permission::DestroyKey.into()),
         Refusal::RecentlyUsed {
             what: "key payments/card-pan".to_owned(),
             ago_ms: 86_400_000,
@@ -76,7 +76,7 @@ pub(crate) fn later_refusals() -> Vec<Refusal> {
         },
         Refusal::DataKeyNotFound(DataKeyId([10; 16])),
         Refusal::Destroyed(key_name()),
-        Refusal::PermissionDenied(Act::DeleteDataKey.into()),
+        Refusal::PermissionDenied(Permission::DeleteDataKey.into()),
         Refusal::ImportJobNotFound(ImportJobId([12; 16])),
         Refusal::ImportJobExpired {
             id: ImportJobId([12; 16]),
@@ -87,7 +87,7 @@ pub(crate) fn later_refusals() -> Vec<Refusal> {
             id: ImportJobId([12; 16]),
             keyring: KeyringName::new("payments").expect("a good name"),
         },
-        Refusal::PermissionDenied(Act::ImportKey.into()),
+        Refusal::PermissionDenied(Permission::ImportKey.into()),
         Refusal::Malformed(Malformation::Exportable),
     ]
 }
@@ -119,11 +119,11 @@ pub(crate) fn finding_refusals() -> Vec<Refusal> {
         key_name(),
     );
     vec![
-        Refusal::PermissionDenied(Act::LabelKey.into()),
+        Refusal::PermissionDenied(Permission::LabelKey.into()),
         Refusal::Malformed(Malformation::Labels),
         limit(LimitedThing::Labels),
         limit(LimitedThing::LabelBytes),
-        Refusal::PermissionDenied(Act::ManageAliases.into()),
+        Refusal::PermissionDenied(Permission::ManageAliases.into()),
         limit(LimitedThing::AliasesOfKey),
         Refusal::AliasNotFound(alias.clone()),
         Refusal::AliasExists {
@@ -155,9 +155,9 @@ pub(crate) fn finding_refusals() -> Vec<Refusal> {
         Refusal::Unconfirmed(missing()),
         Refusal::ShareUnproved,
         limit(LimitedThing::Joined),
-        Refusal::PermissionDenied(Act::CorrectTime.into()),
+        Refusal::PermissionDenied(Permission::CorrectTime.into()),
         Refusal::TimeIsRight,
-        Refusal::PermissionDenied(Act::RaiseLevel.into()),
+        Refusal::PermissionDenied(Permission::RaiseLevel.into()),
         Refusal::AboveLevel {
             needs: Level::FIRST.next(),
             level: Level::FIRST,
@@ -166,7 +166,7 @@ pub(crate) fn finding_refusals() -> Vec<Refusal> {
             asked: Level::FIRST,
             level: Level::FIRST,
         },
-        Refusal::PermissionDenied(Act::ForgetPersonalData.into()),
+        Refusal::PermissionDenied(Permission::ForgetPersonalData.into()),
         Refusal::Malformed(Malformation::ForgottenRecords),
         Refusal::RecordNotFound {
             record: AuditSequence(300),

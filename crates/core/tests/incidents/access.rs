@@ -6,8 +6,8 @@ use crate::incidents::cluster::{
 };
 use crate::incidents::rules::{add, remove};
 use conclave_core::{
-    Act, AttemptId, Body, Call, Change, ClusterId, Command, Custody, CustodyEvent, Labels,
-    LogIndex, NodeId, Outcome, Refusal, RequestId, Scope, SetId, State, TimeMs, Transition,
+    AttemptId, Body, Call, Change, ClusterId, Command, Custody, CustodyEvent, Labels, LogIndex,
+    NodeId, Outcome, Permission, Refusal, RequestId, Scope, SetId, State, TimeMs, Transition,
     Written, no_signatures,
 };
 use proptest::prelude::*;
@@ -16,9 +16,9 @@ use std::collections::BTreeSet;
 const ROLES: [&str; 4] = ["admin", "operator", "user", "use-compromised"];
 
 /// Everything that a principal may do, as (act, scope).
-fn powers(state: &State, name: &str) -> BTreeSet<(Act, Scope)> {
+fn powers(state: &State, name: &str) -> BTreeSet<(Permission, Scope)> {
     let scopes = [Scope::All, ring("a"), ring("b")];
-    let pairs = Act::ALL
+    let pairs = Permission::ALL
         .iter()
         .flat_map(|act| scopes.iter().map(move |at| (*act, at.clone())));
     pairs
@@ -63,7 +63,7 @@ proptest! {
         for (name, before) in names.iter().zip(before) {
             let after = powers(&cluster.state, name);
             let gained: Vec<_> = after.difference(&before).collect();
-            let inside = |(_, at): &&(Act, Scope)| admin_of_a && *at == ring("a");
+            let inside = |(_, at): &&(Permission, Scope)| admin_of_a && *at == ring("a");
             prop_assert!(gained.iter().all(inside), "{name} gained {gained:?}");
             // Root loses nothing, because only an admin can revoke its grant.
             prop_assert!(*name != "root" || before.is_subset(&after));
@@ -77,52 +77,52 @@ proptest! {
 #[test]
 fn wrong_permission_checked() {
     // What each role allows where it is held. On the cluster itself, only roles on '*' count.
-    let expected = |role: &str, act: Act| match act {
-        Act::Encrypt
-        | Act::Decrypt
-        | Act::Sign
-        | Act::Verify
-        | Act::Mac
-        | Act::Agree
-        | Act::Random => role == "user",
-        Act::UseCompromised => role == "use-compromised",
-        Act::ReadKey => role != "use-compromised",
+    let expected = |role: &str, act: Permission| match act {
+        Permission::Encrypt
+        | Permission::Decrypt
+        | Permission::Sign
+        | Permission::Verify
+        | Permission::Mac
+        | Permission::Agree
+        | Permission::Random => role == "user",
+        Permission::UseCompromised => role == "use-compromised",
+        Permission::ReadKey => role != "use-compromised",
         // None of these roles has them.
-        Act::Unseal
-        | Act::Approve
-        | Act::LogIn
-        | Act::RefreshIssuer
-        | Act::Bridge
-        | Act::Forward => false,
-        Act::CreateKey
-        | Act::ExportKey
-        | Act::DestroyKey
-        | Act::DeleteDataKey
-        | Act::ImportKey
-        | Act::ManageAccess
-        | Act::InitCustody
-        | Act::CorrectTime
-        | Act::RaiseLevel
-        | Act::ForgetPersonalData
-        | Act::ManageMembers
-        | Act::ChangeCustody
-        | Act::ManageAliases => role == "admin",
-        Act::RotateKey
-        | Act::ChangeState
-        | Act::Deactivate
-        | Act::Compromise
-        | Act::TransferLeader
-        | Act::TakeBackup
-        | Act::Seal
-        | Act::ReadAudit
-        | Act::ChangeDataKey
-        | Act::LabelKey => matches!(role, "admin" | "operator"),
+        Permission::Unseal
+        | Permission::Approve
+        | Permission::LogIn
+        | Permission::RefreshIssuer
+        | Permission::Bridge
+        | Permission::Forward => false,
+        Permission::CreateKey
+        | Permission::ExportKey
+        | Permission::DestroyKey
+        | Permission::DeleteDataKey
+        | Permission::ImportKey
+        | Permission::ManageAccess
+        | Permission::InitCustody
+        | Permission::CorrectTime
+        | Permission::RaiseLevel
+        | Permission::ForgetPersonalData
+        | Permission::ManageMembers
+        | Permission::ChangeCustody
+        | Permission::ManageAliases => role == "admin",
+        Permission::RotateKey
+        | Permission::ChangeState
+        | Permission::Deactivate
+        | Permission::Compromise
+        | Permission::TransferLeader
+        | Permission::TakeBackup
+        | Permission::Seal
+        | Permission::ReadAudit
+        | Permission::ChangeDataKey
+        | Permission::LabelKey => matches!(role, "admin" | "operator"),
     };
     for role in ROLES {
         for held in [Scope::All, ring("a")] {
             let mut cluster = Cluster::new();
             cluster.must("root", Change::add_rule(grant("ann", &held, role)));
-            for &act in Act::ALL {
+            for &act in Permission::ALL {
                 for at in [Scope::All, ring("a"), ring("b")] {
                     let covered = held == Scope::All || held == at;
                     let may = permits(&cluster.state, "ann", act, &at);
@@ -145,78 +145,106 @@ fn label(name: &str) -> Change {
 }
 
 /// Changes of keys and access, with the act and the scope that each of them needs.
-fn guarded_changes() -> Vec<(Act, Scope, Change)> {
+fn guarded_changes() -> Vec<(Permission, Scope, Change)> {
     vec![
-        (Act::CreateKey, ring("a"), create("a/new", 9, None)),
-        (Act::CreateKey, ring("b"), create("b/new", 9, None)),
-        (Act::RotateKey, ring("a"), rotate("a/active", 0, 2)),
-        (Act::RotateKey, ring("b"), rotate("b/active", 2, 2)),
+        (Permission::CreateKey, ring("a"), create("a/new", 9, None)),
+        (Permission::CreateKey, ring("b"), create("b/new", 9, None)),
+        (Permission::RotateKey, ring("a"), rotate("a/active", 0, 2)),
+        (Permission::RotateKey, ring("b"), rotate("b/active", 2, 2)),
         (
-            Act::ChangeState,
+            Permission::ChangeState,
             ring("a"),
             transition("a/waiting", Transition::Activate),
         ),
         (
-            Act::ChangeState,
+            Permission::ChangeState,
             ring("a"),
             transition("a/active", Transition::Suspend),
         ),
         (
-            Act::ChangeState,
+            Permission::ChangeState,
             ring("b"),
             transition("b/active", Transition::MarkCompromised),
         ),
-        (Act::RotateKey, ring("a"), set_rotation("a/active", 1)),
         (
-            Act::ChangeState,
+            Permission::RotateKey,
+            ring("a"),
+            set_rotation("a/active", 1),
+        ),
+        (
+            Permission::ChangeState,
             ring("b"),
             transition("b/active", Transition::Deactivate),
         ),
-        (Act::DestroyKey, ring("a"), destroy("a/waiting", None, 30)),
-        (Act::DestroyKey, ring("b"), destroy("b/active", Some(1), 1)),
-        (Act::LabelKey, ring("b"), label("b/active")),
-        (Act::ManageAccess, ring("a"), add("allow x user on a")),
-        (Act::ManageAccess, ring("b"), remove("allow x user on b")),
-        (Act::ManageAccess, Scope::All, add("allow x user on *")),
-        (Act::ManageAccess, Scope::All, remove("allow x user on *")),
+        (
+            Permission::DestroyKey,
+            ring("a"),
+            destroy("a/waiting", None, 30),
+        ),
+        (
+            Permission::DestroyKey,
+            ring("b"),
+            destroy("b/active", Some(1), 1),
+        ),
+        (Permission::LabelKey, ring("b"), label("b/active")),
+        (
+            Permission::ManageAccess,
+            ring("a"),
+            add("allow x user on a"),
+        ),
+        (
+            Permission::ManageAccess,
+            ring("b"),
+            remove("allow x user on b"),
+        ),
+        (
+            Permission::ManageAccess,
+            Scope::All,
+            add("allow x user on *"),
+        ),
+        (
+            Permission::ManageAccess,
+            Scope::All,
+            remove("allow x user on *"),
+        ),
     ]
 }
 
 /// The same for changes of the custody. All of them need the whole cluster as their scope.
-fn guarded_custody_changes() -> Vec<(Act, Scope, Change)> {
+fn guarded_custody_changes() -> Vec<(Permission, Scope, Change)> {
     let event = Change::Custody;
     let (set, attempt) = (SetId([2; 16]), AttemptId([9; 16]));
     let reason = "r".to_owned();
     vec![
         (
-            Act::InitCustody,
+            Permission::InitCustody,
             Scope::All,
             Change::InitCustody(Box::new(custody())),
         ),
         (
-            Act::Seal,
+            Permission::Seal,
             Scope::All,
             event(CustodyEvent::Sealed {
                 reason: reason.clone(),
             }),
         ),
         (
-            Act::Unseal,
+            Permission::Unseal,
             Scope::All,
             event(CustodyEvent::Unsealed { set, attempt }),
         ),
         (
-            Act::Seal,
+            Permission::Seal,
             Scope::All,
             event(CustodyEvent::Cancelled { attempt }),
         ),
         (
-            Act::Unseal,
+            Permission::Unseal,
             Scope::All,
             event(CustodyEvent::ShareAccepted { set, attempt }),
         ),
         (
-            Act::Unseal,
+            Permission::Unseal,
             Scope::All,
             event(CustodyEvent::ShareRefused {
                 custodian: Some(who("dora")),
@@ -224,7 +252,7 @@ fn guarded_custody_changes() -> Vec<(Act, Scope, Change)> {
             }),
         ),
         (
-            Act::Unseal,
+            Permission::Unseal,
             Scope::All,
             Change::ConfirmShare { set, proof: PROOF },
         ),

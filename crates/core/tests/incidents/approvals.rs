@@ -7,7 +7,7 @@ use crate::incidents::shared_entries::share;
 use conclave_core::access::{ApprovalStep, Export};
 use conclave_core::members::{Member, Membership};
 use conclave_core::refusal::ApprovalRefusal as No;
-use conclave_core::rules::{ACTS, Act};
+use conclave_core::rules::{ACTS, Permission};
 use conclave_core::{
     Body, Change, KeyState, LogIndex, NodeId, Operation, ProposalId, Refusal, Signature,
     Transition, UseRecord, VersionNumber, Written,
@@ -107,7 +107,7 @@ fn a_shared_entry_is_no_way_round_the_approvals() {
         (98, "lead", create("a/new", 99, None)),
         (99, "lead", suspend()),
     ];
-    assert!(!ACTS.contains(&Act::CreateKey));
+    assert!(!ACTS.contains(&Permission::CreateKey));
     assert_eq!(share(&mut cluster, writes), ["", "CONFLICT"]);
     assert_eq!(cluster.key_state("a/k"), KeyState::Active);
 }

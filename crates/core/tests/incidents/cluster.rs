@@ -2,10 +2,10 @@
 
 use crate::incidents::recording::Recording;
 use conclave_core::{
-    Act, Actor, Algorithm, AuditRecord, Authentication, BatchId, Body, Call, Change, ClusterId,
-    Command, Custodian, Custody, Denial, Direction, EncryptionContext, Generation, KekNumber,
-    KeyId, KeyName, KeySpec, KeyState, KeyringName, Later, Level, LogIndex, NodeId, Operation,
-    Outcome, Pairs, PrincipalName, Protection, Refusal, RequestId, RootWrapped, RotationPeriod,
+    Actor, Algorithm, AuditRecord, Authentication, BatchId, Body, Call, Change, ClusterId, Command,
+    Custodian, Custody, Denial, Direction, EncryptionContext, Generation, KekNumber, KeyId,
+    KeyName, KeySpec, KeyState, KeyringName, Later, Level, LogIndex, NodeId, Operation, Outcome,
+    Pairs, Permission, PrincipalName, Protection, Refusal, RequestId, RootWrapped, RotationPeriod,
     Rule, Scope, SetId, Signature, Signed, State, Table, TimeMs, Transition, UseBatch, UseRecord,
     UseRefusal, UsedKey, VersionNumber, WaitingPeriod, Wrapped, Write, Written,
 };
@@ -37,7 +37,7 @@ pub(crate) fn grant(principal: &str, scope: &Scope, role: &str) -> Rule {
         .expect("a good rule")
 }
 
-pub(crate) fn permits(state: &State, name: &str, act: Act, at: &Scope) -> bool {
+pub(crate) fn permits(state: &State, name: &str, act: Permission, at: &Scope) -> bool {
     state
         .access()
         .decide(&Call::of(&who(name)), act, at.into())
@@ -365,7 +365,7 @@ impl Cluster {
 pub(crate) fn use_record(state: &State, source: &str) -> UseRecord {
     let is_allowed = state
         .access()
-        .decide_anywhere(&Call::of(&who("ann")), Act::Random)
+        .decide_anywhere(&Call::of(&who("ann")), Permission::Random)
         .is_ok();
     UseRecord {
         request: RequestId([3; 16]),

@@ -5,7 +5,7 @@ use crate::incidents::cluster::{
     transition, transition_of,
 };
 use conclave_core::{
-    Act, Body, Change, KeyState, Refusal, Table, TimeMs, Transition, Written, limits,
+    Body, Change, KeyState, Permission, Refusal, Table, TimeMs, Transition, Written, limits,
 };
 
 #[test]
@@ -254,7 +254,7 @@ fn near_expiry_after_a_jump_into_the_future() {
     let denied = cluster.write("ann", Change::CorrectTime);
     assert_eq!(
         denied,
-        Err(Refusal::PermissionDenied(Act::CorrectTime.into()))
+        Err(Refusal::PermissionDenied(Permission::CorrectTime.into()))
     );
     assert_eq!(cluster.state.time(), TimeMs(FAR));
     cluster.must("root", Change::CorrectTime);

@@ -7,8 +7,8 @@ use conclave_core::access::LoginStep;
 use conclave_core::audit::Replayed;
 use conclave_core::limits::LOGIN_KEPT_MS;
 use conclave_core::{
-    Act, Authentication, Change, CredentialId, Ended, Refusal, Revision, Rule, Standing, Table,
-    Target, TimeMs, UseRecord, UseRefusal,
+    Authentication, Change, CredentialId, Ended, Permission, Refusal, Revision, Rule, Standing,
+    Table, Target, TimeMs, UseRecord, UseRefusal,
 };
 
 const ISSUER: &str = "issuer https://i.example";
@@ -73,7 +73,7 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn may(&self, authentication: Authentication, act: Act, name: &str) -> bool {
+    pub(crate) fn may(&self, authentication: Authentication, act: Permission, name: &str) -> bool {
         let (ann, name) = (who("ann"), key(name));
         let call = self.state.call(&ann, &authentication, "");
         self.state
@@ -253,10 +253,10 @@ fn a_credential_stays_in_its_scope_and_out_of_closed_keyrings() {
     ] {
         let cluster = Cluster::with_rules(&["allow ann user on *", &credential(scope)]);
         assert_eq!(
-            ["a/k", "a/l", "b/k"].map(|it| cluster.may(CREDENTIAL, Act::Encrypt, it)),
+            ["a/k", "a/l", "b/k"].map(|it| cluster.may(CREDENTIAL, Permission::Encrypt, it)),
             expected
         );
-        assert!(!cluster.may(CREDENTIAL, Act::RotateKey, "a/k"));
+        assert!(!cluster.may(CREDENTIAL, Permission::RotateKey, "a/k"));
     }
     let mut cluster = Cluster::logged_in();
     for line in [
@@ -271,7 +271,7 @@ fn a_credential_stays_in_its_scope_and_out_of_closed_keyrings() {
     }
     let all = |cluster: &Cluster| {
         [Authentication::Certificate([1; 32]), LOGIN, CREDENTIAL]
-            .map(|it| cluster.may(it, Act::Encrypt, "a/k"))
+            .map(|it| cluster.may(it, Permission::Encrypt, "a/k"))
     };
     assert_eq!(all(&cluster), [true, false, false]);
     cluster.must("ann", add("admit ann on a"));

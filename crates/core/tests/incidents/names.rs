@@ -3,8 +3,8 @@
 use crate::incidents::cluster::{Cluster, ENCRYPT, create, key, permits, ring};
 use crate::incidents::rules::add;
 use conclave_core::{
-    Act, Body, Change, Command, ExpectedAlias, KeyName, KeyringName, NodeId, Pairs, PrincipalName,
-    Refusal, Scope, TimeMs, limits,
+    Body, Change, Command, ExpectedAlias, KeyName, KeyringName, NodeId, Pairs, Permission,
+    PrincipalName, Refusal, Scope, TimeMs, limits,
 };
 use proptest::prelude::*;
 use std::collections::BTreeMap;
@@ -162,8 +162,13 @@ fn a_rule_dodged_by_another_case() {
     ]);
     cluster.must("root", create("a/Master", 8, None));
     let master = Scope::Key(key("a/Master"));
-    assert!(!permits(&cluster.state, "ann", Act::Encrypt, &master));
-    assert!(permits(&cluster.state, "ann", Act::Decrypt, &master));
+    assert!(!permits(
+        &cluster.state,
+        "ann",
+        Permission::Encrypt,
+        &master
+    ));
+    assert!(permits(&cluster.state, "ann", Permission::Decrypt, &master));
     let never = create("a/never", 9, None);
     assert_eq!(cluster.refuses("root", never), "PERMISSION_DENIED");
     // This rule would match nothing.
@@ -190,7 +195,7 @@ fn wildcard_through_an_identity() {
         ("pzy", false),
         ("payments", false),
     ] {
-        let permits = permits(&cluster.state, "ann", Act::Encrypt, &ring(at));
+        let permits = permits(&cluster.state, "ann", Permission::Encrypt, &ring(at));
         assert_eq!(permits, allowed, "{at}");
     }
 }

@@ -4,8 +4,8 @@ use crate::incidents::cluster::{Cluster, batch, use_record};
 use crate::incidents::rules::add;
 use conclave_core::audit::Reach;
 use conclave_core::{
-    Act, AuditRecord, AuditSequence, Body, Change, EncryptionContext, NodeId, Outcome, Refusal,
-    Revision, Table, TimeMs, UseRecord, Written, limits, sha256,
+    AuditRecord, AuditSequence, Body, Change, EncryptionContext, NodeId, Outcome, Permission,
+    Refusal, Revision, Table, TimeMs, UseRecord, Written, limits, sha256,
 };
 use prost::Message as _;
 
@@ -114,7 +114,7 @@ fn forgetting_more_than_was_asked_for() {
     cluster.must("root", add("allow eve admin on a"));
     let before = cluster.state.erasures().destroyed();
     for name in ["ops", "eve", "ann", "nobody"] {
-        let denied = Refusal::PermissionDenied(Act::ForgetPersonalData.into());
+        let denied = Refusal::PermissionDenied(Permission::ForgetPersonalData.into());
         assert_eq!(cluster.write(name, forget([first])), Err(denied));
     }
     let only_for_nodes = cluster.write("root", Change::Archived(Reach::default()));

@@ -10,7 +10,7 @@ use crate::incidents::rules::{add, remove};
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{LinkEvent, LinkState, Offer, RegionStep, Timer, Trust, Update, Vote};
 use conclave_core::{
-    Act, Body, Change, ClusterId, KeyState, KeyringName, Level, LifeStep, Outcome, Refusal,
+    Body, Change, ClusterId, KeyState, KeyringName, Level, LifeStep, Outcome, Permission, Refusal,
     RegionName, Revision, Transition, UptimeMs,
 };
 
@@ -165,11 +165,11 @@ fn a_binding_that_was_removed_and_added_again_ends_its_logins_in_a_region_that_w
 
     pair.home.must("root", remove(other));
     pair.catch_up();
-    assert!(pair.region.may(LOGIN, Act::Encrypt, "a/k"));
+    assert!(pair.region.may(LOGIN, Permission::Encrypt, "a/k"));
     pair.home.must("root", remove(BINDING));
     pair.home.must("root", add(BINDING));
     pair.catch_up();
-    assert!(!pair.region.may(LOGIN, Act::Encrypt, "a/k"));
+    assert!(!pair.region.may(LOGIN, Permission::Encrypt, "a/k"));
     pair.home.check_reload();
     pair.region.check_reload();
 }

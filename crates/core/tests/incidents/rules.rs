@@ -5,8 +5,8 @@ use crate::incidents::cluster::{
 };
 use crate::incidents::restore::replay;
 use conclave_core::{
-    Act, Authentication, Call, Change, Direction, ExpectedAlias, KeyListing, Labels, Operation,
-    Outcome, Rule, RulesChange, TimeMs, UseRecord, Verdict,
+    Authentication, Call, Change, Direction, ExpectedAlias, KeyListing, Labels, Operation, Outcome,
+    Permission, Rule, RulesChange, TimeMs, UseRecord, Verdict,
 };
 use proptest::prelude::*;
 
@@ -169,15 +169,19 @@ fn conditions_end_exactly() {
             23 * HOUR,
             45 * HOUR
         ]
-        .map(|it| may(Act::Sign, it, "")),
+        .map(|it| may(Permission::Sign, it, "")),
         [false, true, true, false, false]
     );
     assert_eq!(
-        ["10.21.255.255:1", "[::ffff:10.20.0.0]:1", "fdff::1"].map(|it| may(Act::Mac, 0, it)),
+        ["10.21.255.255:1", "[::ffff:10.20.0.0]:1", "fdff::1"].map(|it| may(
+            Permission::Mac,
+            0,
+            it
+        )),
         [true; 3]
     );
     assert_eq!(
-        ["10.22.0.0:1", "10.19.255.255", "fe00::", ""].map(|it| may(Act::Mac, 0, it)),
+        ["10.22.0.0:1", "10.19.255.255", "fe00::", ""].map(|it| may(Permission::Mac, 0, it)),
         [false; 4]
     );
 }
@@ -269,10 +273,15 @@ fn only_restrictions_reach_a_closed_keyring() {
         "LAST_ADMIN"
     );
     assert_eq!(
-        [ring("a"), ring("b")].map(|it| permits(&cluster.state, "ann", Act::Decrypt, &it)),
+        [ring("a"), ring("b")].map(|it| permits(&cluster.state, "ann", Permission::Decrypt, &it)),
         [false, true]
     );
-    assert!(!permits(&cluster.state, "lead", Act::ExportKey, &ring("a")));
+    assert!(!permits(
+        &cluster.state,
+        "lead",
+        Permission::ExportKey,
+        &ring("a")
+    ));
 
     let both = RulesChange {
         add: [rule("allow lead user on a"), rule("allow lead user on b")].into(),
@@ -363,7 +372,7 @@ fn a_restore_repeats_revocations_by_rule_and_by_label() {
             .access()
             .decide(
                 &Call::of(&who("ann")),
-                Act::Decrypt,
+                Permission::Decrypt,
                 restored.keys().target(&key("a/k"))
             )
             .is_err()

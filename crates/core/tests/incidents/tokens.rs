@@ -6,7 +6,7 @@ use crate::incidents::logins::{CREDENTIAL, credential};
 use crate::incidents::rules::{add, remove};
 use conclave_core::access::{LoginStep, TokenStep, TokenTerms};
 use conclave_core::refusal::LoginRefusal;
-use conclave_core::{Act, Authentication, Change, Refusal};
+use conclave_core::{Authentication, Change, Permission, Refusal};
 
 pub(crate) const CERTIFICATE: Authentication = Authentication::Certificate([1; 32]);
 
@@ -44,7 +44,7 @@ impl Cluster {
     }
 
     pub(crate) fn accepts(&self, token: Authentication) -> bool {
-        self.may(token, Act::Encrypt, "a/k")
+        self.may(token, Permission::Encrypt, "a/k")
     }
 }
 
@@ -53,7 +53,7 @@ fn a_token_has_the_scope_and_the_end_of_its_credential() {
     let mut it = Cluster::with_rules(&["allow ann user on *", &credential("a")]);
     let token = it.issue(CREDENTIAL, 2).unwrap();
     let child = it.issue(token, 3).unwrap();
-    assert!(it.accepts(child) && !it.may(child, Act::Encrypt, "b/k"));
+    assert!(it.accepts(child) && !it.may(child, Permission::Encrypt, "b/k"));
     it.check_reload();
     let mut revoked = it.clone();
     revoked.must("root", remove(&credential("a")));

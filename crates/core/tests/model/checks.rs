@@ -5,8 +5,8 @@ use crate::model::grant::Grant;
 use crate::model::reference::{Model, roles};
 use crate::model::steps::principal;
 use conclave_core::{
-    Act, Body, Call, Command, Destruction, Direction, KeyName, KeyState, NodeId, Operation,
-    Outcome, Revision, RotationPeriod, Scope, State, Target, Verdict,
+    Body, Call, Command, Destruction, Direction, KeyName, KeyState, NodeId, Operation, Outcome,
+    Permission, Revision, RotationPeriod, Scope, State, Target, Verdict,
 };
 
 fn check_access_revisions(model: &Model, state: &State) {
@@ -114,7 +114,7 @@ fn check_erasures(model: &Model, state: &State) {
 pub(crate) fn check_access(model: &Model, state: &State) {
     for who in 0..4 {
         let who = principal(who);
-        for &act in Act::ALL {
+        for &act in Permission::ALL {
             let (access, call) = (state.access(), Call::of(&who));
             let mine = |at| model.holds(who.as_str(), roles(act), Some(at));
             for at in ["*", "a", "b", "c"] {

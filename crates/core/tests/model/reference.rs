@@ -6,8 +6,8 @@ use conclave_core::limits::{
     BATCHES_PER_NODE_MAX, RECORDS_PER_BATCH_MAX, REQUEST_MEMORY_MS, TEXT_BYTES_MAX,
 };
 use conclave_core::{
-    Act, AuditSequence, Body, Command, Custody, Direction, KeyName, KeyState, Outcome, Scope,
-    SetId, UseBatch, UseRecord, UsedKey, Verdict, Written,
+    AuditSequence, Body, Command, Custody, Direction, KeyName, KeyState, Outcome, Permission,
+    Scope, SetId, UseBatch, UseRecord, UsedKey, Verdict, Written,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -400,45 +400,45 @@ impl Model {
 }
 
 /// The roles that allow an act, as the documentation states them.
-pub(crate) fn roles(act: Act) -> &'static [Role] {
+pub(crate) fn roles(act: Permission) -> &'static [Role] {
     match act {
-        Act::Encrypt
-        | Act::Decrypt
-        | Act::Sign
-        | Act::Verify
-        | Act::Mac
-        | Act::Agree
-        | Act::Random => &["user"],
-        Act::UseCompromised => &["use-compromised"],
-        Act::ReadKey => &["admin", "operator", "user"],
-        Act::Unseal
-        | Act::Approve
-        | Act::LogIn
-        | Act::RefreshIssuer
-        | Act::Bridge
-        | Act::Forward => &[],
-        Act::CreateKey
-        | Act::DestroyKey
-        | Act::DeleteDataKey
-        | Act::ImportKey
-        | Act::ExportKey
-        | Act::ManageAccess
-        | Act::InitCustody
-        | Act::CorrectTime
-        | Act::RaiseLevel
-        | Act::ForgetPersonalData
-        | Act::ManageMembers
-        | Act::ChangeCustody
-        | Act::ManageAliases => &["admin"],
-        Act::RotateKey
-        | Act::ChangeState
-        | Act::Deactivate
-        | Act::Compromise
-        | Act::TransferLeader
-        | Act::TakeBackup
-        | Act::Seal
-        | Act::ReadAudit
-        | Act::ChangeDataKey
-        | Act::LabelKey => &["admin", "operator"],
+        Permission::Encrypt
+        | Permission::Decrypt
+        | Permission::Sign
+        | Permission::Verify
+        | Permission::Mac
+        | Permission::Agree
+        | Permission::Random => &["user"],
+        Permission::UseCompromised => &["use-compromised"],
+        Permission::ReadKey => &["admin", "operator", "user"],
+        Permission::Unseal
+        | Permission::Approve
+        | Permission::LogIn
+        | Permission::RefreshIssuer
+        | Permission::Bridge
+        | Permission::Forward => &[],
+        Permission::CreateKey
+        | Permission::DestroyKey
+        | Permission::DeleteDataKey
+        | Permission::ImportKey
+        | Permission::ExportKey
+        | Permission::ManageAccess
+        | Permission::InitCustody
+        | Permission::CorrectTime
+        | Permission::RaiseLevel
+        | Permission::ForgetPersonalData
+        | Permission::ManageMembers
+        | Permission::ChangeCustody
+        | Permission::ManageAliases => &["admin"],
+        Permission::RotateKey
+        | Permission::ChangeState
+        | Permission::Deactivate
+        | Permission::Compromise
+        | Permission::TransferLeader
+        | Permission::TakeBackup
+        | Permission::Seal
+        | Permission::ReadAudit
+        | Permission::ChangeDataKey
+        | Permission::LabelKey => &["admin", "operator"],
     }
 }

@@ -8,7 +8,7 @@ use crate::observed::{Observed, Permissions};
 use crate::step::{Change, Stage, Step};
 use conclave_core::algorithm::{Mechanism, ReceivingKind};
 use conclave_core::limits::ALIASES_PER_KEY_MAX;
-use conclave_core::{Act, Algorithm, Feature, KeyName, Labels, PairsError};
+use conclave_core::{Algorithm, Feature, KeyName, Labels, PairsError, Permission};
 use conclave_proto::v1;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -61,7 +61,7 @@ impl Plan {
             let present = observed.keys.get(key).and_then(KeySettings::of);
             let labels = present.and_then(|it| merged(&it.labels, &wanted.labels).ok());
             let labels = labels.as_ref().unwrap_or(&wanted.labels);
-            permissions.check_key(*line, Act::ManageAliases, (key, labels))?;
+            permissions.check_key(*line, Permission::ManageAliases, (key, labels))?;
             self.steps.push(Step {
                 line: Some(*line),
                 stage: Stage::Aliases,
@@ -82,7 +82,11 @@ fn creation<E>(
     permissions: &Permissions<'_>,
 ) -> Result<Step, Failure<E>> {
     let (line, name, settings) = (Some(wanted.line), name.clone(), wanted.value.clone());
-    permissions.check_key(wanted.line, Act::CreateKey, (&name, &settings.labels))?;
+    permissions.check_key(
+        wanted.line,
+        Permission::CreateKey,
+        (&name, &settings.labels),
+    )?;
     let is_rsa = settings.algorithm.signing_rsa().is_some()
         || matches!(
             settings.algorithm.mechanism(),
@@ -121,8 +125,8 @@ fn update<E>(
         return Err(Problem::new(*line, text, "leave out `rotate_every`").into());
     }
     let acts = [
-        rotation.map(|_| Act::RotateKey),
-        (!labels.is_empty()).then_some(Act::LabelKey),
+        rotation.map(|_| Permission::RotateKey),
+        (!labels.is_empty()).then_some(Permission::LabelKey),
     ];
     for act in acts.into_iter().flatten() {
         permissions.check_key(*line, act, (name, &present.labels))?;

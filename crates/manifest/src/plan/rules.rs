@@ -10,7 +10,7 @@ use conclave_core::limits::{
     LIMITS_PER_SUBJECT_MAX, RULES_PER_CHANGE_MAX, RULES_PER_KEYRING_MAX, RULES_PER_SUBJECT_MAX,
 };
 use conclave_core::rules::{Effect, Identity, Requirement};
-use conclave_core::{Act, PrincipalName, Rule, RulesChange, Scope, Target};
+use conclave_core::{Permission, PrincipalName, Rule, RulesChange, Scope, Target};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Plan {
@@ -45,9 +45,9 @@ impl Plan {
             if change.rules().next().is_none() {
                 continue;
             }
-            if !permissions.may(Act::ManageAccess, Target::keyring(keyring)) {
+            if !permissions.may(Permission::ManageAccess, Target::keyring(keyring)) {
                 let line = change.add.iter().map(|rule| manifest.rules[rule]).min();
-                return Err(permissions.refusal(line, Act::ManageAccess, keyring));
+                return Err(permissions.refusal(line, Permission::ManageAccess, keyring));
             }
             let staying = rules.difference(&change.remove);
             let above = wanted.get("*").into_iter().flatten().copied();
@@ -154,7 +154,8 @@ impl Outcome<'_> {
             let remedy = "add a rule `enrol NAME FINGERPRINT on KEYRING` for each. You do not count as an approver of your own change";
             return Err(self.problem(rule, text, remedy));
         }
-        let guards_access = |it: &Rule| is_requirement(it) && it.acts.contains(Act::ManageAccess);
+        let guards_access =
+            |it: &Rule| is_requirement(it) && it.acts.contains(Permission::ManageAccess);
         let shields = |it: &&Rule| {
             it.effect == Effect::Close || (it.scope == Scope::All && guards_access(it))
         };
@@ -172,7 +173,7 @@ impl Outcome<'_> {
         let (keyring, caller) = (self.keyring, &self.observed.caller);
         let after = Permissions::new(caller, self.rules.iter().copied());
         let target = Target::keyring(keyring);
-        let mut needed = [Act::ManageAccess, Act::ReadKey].into_iter();
+        let mut needed = [Permission::ManageAccess, Permission::ReadKey].into_iter();
         let Some(act) = needed.find(|act| before.may(*act, target) && !after.may(*act, target))
         else {
             return Ok(());

@@ -7,7 +7,7 @@ use crate::callers::Party;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::limits::{DEADLINE_DEFAULT, ENDED_LOOK_INTERVAL};
-use conclave_core::{Act, Authentication, Ended};
+use conclave_core::{Authentication, Ended, Permission};
 use conclave_env::{Incoming, Turn};
 use conclave_tls::network_of;
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -124,7 +124,7 @@ impl NodeContext {
             };
         };
         replica.with_state(|state| {
-            let refusal = state.access().ask_home(Act::ManageMembers);
+            let refusal = state.access().ask_home(Permission::ManageMembers);
             match refusal.filter(|_| state.call(principal, &proof, "").is_of_home) {
                 Some(refusal) => Err(ServiceError::OnlyAtHome(refusal.explain())),
                 None => Ok(()),

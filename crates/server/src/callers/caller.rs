@@ -5,7 +5,7 @@ use crate::error::ServiceError;
 use crate::limits::{DEADLINE_DEFAULT, DEADLINE_MAX, PLAINTEXT_BYTES_MAX};
 use conclave_core::keys::ResolvedIds;
 use conclave_core::{
-    Act, Actor, Authentication, Call, Change, CredentialId, Ended, Key, KeyName, Later,
+    Actor, Authentication, Call, Change, CredentialId, Ended, Key, KeyName, Later, Permission,
     PrincipalName, RequestId, Standing, State, Target, Write,
 };
 use conclave_door_kit::optimistic::OptimisticRead;
@@ -198,7 +198,7 @@ impl Caller {
     pub(crate) fn may(
         &self,
         state: &State,
-        act: Act,
+        act: Permission,
         target: Target<'_>,
     ) -> Result<(), ServiceError> {
         state.access().decide(&self.reads(state), act, target)?;
@@ -213,7 +213,7 @@ impl Caller {
         key: Option<&Key>,
     ) -> Result<(), ServiceError> {
         let target = key.map_or(Target::key(name, None), Target::from);
-        self.may(state, Act::ReadKey, target)
+        self.may(state, Permission::ReadKey, target)
     }
 
     /// Fails if a key that the caller has named by its id has lost its name since. A new call finds the new name.

@@ -5,7 +5,7 @@ use crate::callers::Caller;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use conclave_core::refusal::Malformation;
-use conclave_core::{Act, Change, Custody, Feature, PrincipalName, Refusal};
+use conclave_core::{Change, Custody, Feature, Permission, PrincipalName, Refusal};
 use conclave_keystore::{Unsealed, exits};
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ pub(crate) async fn hold_ceremony(
     (threshold, requires_signatures): (u8, bool),
 ) -> Result<Ceremony, ServiceError> {
     let replica = context.replica.get()?;
-    check_caller(&replica, caller, Act::InitCustody)?;
+    check_caller(&replica, caller, Permission::InitCustody)?;
     context.check_takes_keys()?;
     context.check_state(&replica, caller.deadline).await?;
     let _turn = context.seal.turn.lock().await;

@@ -4,7 +4,7 @@ use super::keeper::check_caller;
 use crate::callers::Caller;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
-use conclave_core::{Act, Change, SetId};
+use conclave_core::{Change, Permission, SetId};
 use conclave_crypto::check_recipient;
 
 /// Registers the caller's recipient, so that a ceremony can name the caller. Refused once all custodians have
@@ -40,7 +40,7 @@ pub(crate) async fn confirm(
             .succession()
             .will_hold(&caller.principal, set)
     }) {
-        check_caller(&replica, caller, Act::Unseal)?;
+        check_caller(&replica, caller, Permission::Unseal)?;
     }
     let change = Change::ConfirmShare { set, proof };
     context.write_here(caller, change).await.map(drop)

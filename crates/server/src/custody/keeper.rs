@@ -9,7 +9,7 @@ use crate::limits::{HSM_CHECK_INTERVAL, HSM_REFUSALS_MAX};
 use crate::seal::Closings;
 use conclave_core::rules::Why;
 use conclave_core::{
-    Act, AttemptId, Change, Custody, CustodyEvent, Forbidden, PrincipalName, Refusal, SetId,
+    AttemptId, Change, Custody, CustodyEvent, Forbidden, Permission, PrincipalName, Refusal, SetId,
     Standing, Target,
 };
 use conclave_env::HsmError;
@@ -87,7 +87,7 @@ pub(super) async fn prepare_share(
 ) -> Result<Replica, ServiceError> {
     let replica = context.replica.get()?;
     context.catch_up(&replica, caller.deadline).await?;
-    check_caller(&replica, caller, Act::Unseal)?;
+    check_caller(&replica, caller, Permission::Unseal)?;
     context.check_takes_keys()?;
     context.check_state(&replica, caller.deadline).await?;
     Ok(replica)
@@ -114,21 +114,21 @@ pub(super) async fn refuse_share(
 pub(super) fn check_caller(
     replica: &Replica,
     caller: &Caller,
-    act: Act,
+    act: Permission,
 ) -> Result<(), ServiceError> {
     replica.with_state(|state| {
         // Until the cluster is formed nobody has a role. A refusal would look permanent.
         if state.cluster().is_none() {
             return Err(ServiceError::Refused(Refusal::NotFormed));
         }
-        if act == Act::Unseal && state.custody().is_none() {
+        if act == Permission::Unseal && state.custody().is_none() {
             return Err(ServiceError::NoCustody);
         }
-        let is_for_custodians = matches!(act, Act::Seal | Act::Unseal);
+        let is_for_custodians = matches!(act, Permission::Seal | Permission::Unseal);
         if is_for_custodians && state.custodians().is_custodian(&caller.principal) {
             match caller.reads(state).standing {
                 Standing::Certified => return Ok(()),
-                Standing::LoggedIn if act == Act::Unseal => {
+                Standing::LoggedIn if act == Permission::Unseal => {
                     let why = Why::NotCertified;
                     return Err(Forbidden { act, why }.into());
                 }
@@ -325,7 +325,7 @@ pub(crate) async fn cancel(
     caller: &Caller,
     attempt: &[u8],
 ) -> Result<(), ServiceError> {
-    check_caller(&context.replica.get()?, caller, Act::Seal)?;
+    check_caller(&context.replica.get()?, caller, Permission::Seal)?;
     let _turn = context.seal.turn.lock().await;
     let under_way = context.seal.attempt.under_way().map(|attempt| attempt.id);
     let is_it = |id: AttemptId| id.as_bytes().as_slice() == attempt;
@@ -356,7 +356,7 @@ pub(crate) async fn seal(
     let replica = context.replica.get().map_err(|_| ServiceError::Storage {
         fault: "this node cannot read who may seal it: to seal the node, stop it".to_owned(),
     })?;
-    check_caller(&replica, caller, Act::Seal)?;
+    check_caller(&replica, caller, Permission::Seal)?;
     let why = if reason.is_empty() {
         format!("{} asked for it", caller.principal)
     } else {

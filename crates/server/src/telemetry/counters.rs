@@ -3,7 +3,7 @@
 use super::names::Names;
 use crate::error::ServiceError;
 use crate::limits::{KEYRING_LABELS_MAX, METHOD_LABELS_MAX, PRINCIPAL_LABELS_MAX};
-use conclave_core::{Act, Operation, PrincipalName};
+use conclave_core::{Operation, Permission, PrincipalName};
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -129,7 +129,7 @@ impl Counters {
             return;
         }
         self.count(operation, keyring, "done", items);
-        if operation.act() == Act::Decrypt {
+        if operation.act() == Permission::Decrypt {
             let labels = [("principal", self.principals.label(by.as_str()))];
             self.decrypted.get_or_create(&labels).inc_by(items as u64);
         }

@@ -4,8 +4,8 @@ use super::delivery::Delivery;
 use crate::callers::{Asker, Caller};
 use crate::error::ServiceError;
 use conclave_core::{
-    Act, Algorithm, Call, Denial, Direction, EncryptionContext, Key, KeyId, KeyName, Operation,
-    Origin, Protection, State, UsePermit, UseRecord, UsedKey, VersionNumber, Wrapped,
+    Algorithm, Call, Denial, Direction, EncryptionContext, Key, KeyId, KeyName, Operation, Origin,
+    Permission, Protection, State, UsePermit, UseRecord, UsedKey, VersionNumber, Wrapped,
 };
 use conclave_keystore::VersionRef;
 use conclave_proto::VAULT_CONTEXT;
@@ -203,7 +203,11 @@ impl Named {
 }
 
 /// Decides a use that has no key.
-pub(super) fn check_anywhere(state: &State, caller: &Caller, act: Act) -> Result<(), Denial> {
+pub(super) fn check_anywhere(
+    state: &State,
+    caller: &Caller,
+    act: Permission,
+) -> Result<(), Denial> {
     state
         .access()
         .decide_anywhere(&caller.call(state), act)
@@ -220,6 +224,6 @@ pub(super) fn name_of<'a>(
     if let Some(key) = state.keys().by_id(id) {
         return Ok(&key.info.name);
     }
-    check_anywhere(state, caller, Act::Decrypt)?;
+    check_anywhere(state, caller, Permission::Decrypt)?;
     Err(ServiceError::UnknownKeyId(id))
 }

@@ -2,7 +2,7 @@
 
 use super::{VERSION, name};
 use conclave_core::refusal::CloudRefusal;
-use conclave_core::{Act, Algorithm, KeyName};
+use conclave_core::{Algorithm, KeyName, Permission};
 
 pub(super) fn target() -> KeyName {
     name("payments/aws")
@@ -32,7 +32,7 @@ pub(super) fn next_of_clouds(after: &CloudRefusal) -> Option<CloudRefusal> {
             name: "conclave-card-pan".to_owned(),
             other: name("payments/card.pan"),
         },
-        It::NameTaken { .. } => It::Unguarded(Act::ExportKey),
+        It::NameTaken { .. } => It::Unguarded(Permission::ExportKey),
         It::Unguarded(_) => It::Version {
             version: VERSION,
             why: "Azure deletes only whole keys".to_owned(),

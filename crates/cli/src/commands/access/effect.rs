@@ -7,7 +7,7 @@ use crate::session::Session;
 use crate::table;
 use conclave_client::{Client, v1};
 use conclave_core::rules::Effect;
-use conclave_core::{Access, Act, KeyName, Labels, Rule, RulesChange, Scope, Target};
+use conclave_core::{Access, KeyName, Labels, Permission, Rule, RulesChange, Scope, Target};
 use conclave_manifest::prefix_warning;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,7 +61,9 @@ pub(super) async fn warn_of_prefixes(change: &RulesChange, client: &Client, sess
 /// A denial is never refused, but it cannot take back what a region has.
 pub(crate) async fn warn_of_regions(change: &RulesChange, client: &Client, session: &Session) {
     let is_denial = |it: &&Rule| {
-        it.effect == Effect::Deny && it.principal.is_none() && it.acts.contains(Act::ExportKey)
+        it.effect == Effect::Deny
+            && it.principal.is_none()
+            && it.acts.contains(Permission::ExportKey)
     };
     let Some(scope) = change
         .add

@@ -89,7 +89,8 @@ async fn status(session: &Session) -> Result<(), CliError> {
         }
         lines.join("\n")
     };
-    let json = || json!({ "fingerprint": fingerprint, "sites": sites.json(), "lacking_nodes": lacking });
+    let json =
+        || json!({ "fingerprint": fingerprint, "sites": sites.json(), "lacking_nodes": lacking });
     session.output.print(text, json)
 }
 

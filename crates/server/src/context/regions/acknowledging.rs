@@ -8,7 +8,8 @@ use crate::error::{Pending, ServiceError};
 use crate::limits::{PENDING_ANSWER_MAX, REGIONS_PATIENCE};
 use conclave_core::regions::{Extent, Share};
 use conclave_core::{
-    Act, Impact, KeyView, KeyringName, Refusal, RegionName, Revision, Scope, State, Target, Written,
+    Impact, KeyView, KeyringName, Permission, Refusal, RegionName, Revision, Scope, State, Target,
+    Written,
 };
 use conclave_raft::Replica;
 use std::time::Duration;
@@ -84,7 +85,9 @@ impl NodeContext {
             }
             // Anybody can ask for a data key that does not exist.
             if matches!(extent, Extent::Scope(Scope::All) | Extent::DataKey(_))
-                && caller.may(state, Act::ReadAudit, Target::CLUSTER).is_err()
+                && caller
+                    .may(state, Permission::ReadAudit, Target::CLUSTER)
+                    .is_err()
             {
                 all.clear();
             }

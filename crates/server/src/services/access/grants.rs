@@ -6,7 +6,7 @@ use crate::error::ServiceError;
 use crate::services::convert;
 use conclave_core::access::grant::{Grant, ROLES};
 use conclave_core::regions::Extent;
-use conclave_core::{Act, Change, Refusal, Rule, Scope, State, Target};
+use conclave_core::{Change, Permission, Refusal, Rule, Scope, State, Target};
 use conclave_proto::v1 as wire;
 use std::collections::BTreeSet;
 
@@ -63,7 +63,9 @@ impl AccessApi {
             let may_see = |rule: &&Rule| {
                 let keyring = Target::keyring(rule.scope.keyring());
                 rule.principal.as_ref() == Some(call.principal)
-                    || access.decide(&call, Act::ManageAccess, keyring).is_ok()
+                    || access
+                        .decide(&call, Permission::ManageAccess, keyring)
+                        .is_ok()
             };
             let rules = super::candidates(access, &call, None, principal.as_ref());
             let wanted = rules

@@ -13,7 +13,7 @@ use conclave_core::access::LoginStep;
 use conclave_core::limits::{LOGIN_LIFE_MS, RULE_BYTES_MAX};
 use conclave_core::observations::LoginKind;
 use conclave_core::rules::Identity;
-use conclave_core::{Act, Change, PrincipalName, Rule, Scope, State, Target, TimeMs};
+use conclave_core::{Change, Permission, PrincipalName, Rule, Scope, State, Target, TimeMs};
 use conclave_env::{Remote, RemoteIdentity};
 use conclave_proto::v1::ReadConsistency::Linearizable;
 use conclave_proto::v1::{self as wire, login_service_server::LoginService};
@@ -100,9 +100,9 @@ impl AccessApi {
         let replica = self.0.read(caller, Linearizable).await?;
         replica.with_state(|state| {
             let may = |act| caller.may(state, act, Target::CLUSTER);
-            may(Act::ReadAudit)
-                .or_else(|_| may(Act::ManageAccess))
-                .or_else(|_| may(Act::RefreshIssuer))
+            may(Permission::ReadAudit)
+                .or_else(|_| may(Permission::ManageAccess))
+                .or_else(|_| may(Permission::RefreshIssuer))
         })?;
         let fill = |state: &State| {
             let urls: BTreeSet<_> = state.access().issuers().map(|(url, _)| url).collect();
@@ -171,7 +171,7 @@ impl AccessApi {
         };
         let until = until.ok_or_else(bad_end)?;
         let replica = self.0.read(caller, Linearizable).await?;
-        replica.with_state(|state| caller.may(state, Act::ManageAccess, Target::CLUSTER))?;
+        replica.with_state(|state| caller.may(state, Permission::ManageAccess, Target::CLUSTER))?;
         let unsealed = self.0.signer(&replica, caller.deadline).await?;
         replica.with_state(|state| self.0.check_service_key(state, &unsealed))?;
         let _turn = unsealed.turn_at_hsm(&caller.asker(), 1).await?;

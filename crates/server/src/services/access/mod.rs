@@ -18,7 +18,7 @@ use conclave_core::limits::SIGNATURE_BYTES_MAX;
 use conclave_core::refusal::Malformation;
 use conclave_core::regions::Extent;
 use conclave_core::{
-    Access, Act, Call, Change, Forbidden, KeyringName, PrincipalName, ProposalId, Refusal,
+    Access, Call, Change, Forbidden, KeyringName, Permission, PrincipalName, ProposalId, Refusal,
     Revision, Rule, RulesChange, Scope, Standing, State, Target, Written,
 };
 use conclave_proto::v1 as wire;
@@ -198,9 +198,9 @@ fn check_oversees(state: &State, call: &Call<'_>, keyring: &str) -> Result<(), F
             .decide(call, act, Target::keyring(keyring))
             .map(drop)
     };
-    may(Act::ReadAudit, "*")
-        .or_else(|_| may(Act::ReadAudit, keyring))
-        .or_else(|_| may(Act::ManageAccess, keyring))
+    may(Permission::ReadAudit, "*")
+        .or_else(|_| may(Permission::ReadAudit, keyring))
+        .or_else(|_| may(Permission::ManageAccess, keyring))
 }
 
 fn list(
@@ -290,7 +290,9 @@ pub(super) fn candidates<'a>(
 ) -> Vec<&'a Rule> {
     let has = |act| access.allowing(call.principal, act).next().is_some();
     match (keyring, principal) {
-        _ if !has(Act::ManageAccess) && !has(Act::ReadAudit) => access.of(call.principal).collect(),
+        _ if !has(Permission::ManageAccess) && !has(Permission::ReadAudit) => {
+            access.of(call.principal).collect()
+        }
         (Some(keyring), _) => access.reaching(keyring).collect(),
         (None, Some(principal)) => access.of(principal).collect(),
         (None, None) => access.rules().collect(),
@@ -302,7 +304,7 @@ fn test(
     caller: &Caller,
     asked: wire::TestAccessRequest,
 ) -> Result<wire::TestAccessResponse, ServiceError> {
-    let act: Act = asked
+    let act: Permission = asked
         .act
         .parse()
         .map_err(|why| ServiceError::invalid("act", why))?;
@@ -319,7 +321,7 @@ fn test(
         check_oversees(
             state,
             &call,
-            if act == Act::Random {
+            if act == Permission::Random {
                 "*"
             } else {
                 scope.keyring()
@@ -345,7 +347,7 @@ fn test(
         Target::from(&scope)
     };
     let (access, target) = (state.access(), target.widened_for(act));
-    let decided = if act == Act::Random {
+    let decided = if act == Permission::Random {
         access.decide_anywhere(&call, act)
     } else {
         access.decide(&call, act, target)

@@ -9,7 +9,7 @@ use crate::services::page::Page;
 use crate::time::timestamp;
 use conclave_console::{Challenge, Entrance, SignIn};
 use conclave_core::access::{Account, ConsoleStep};
-use conclave_core::{Act, Change, PrincipalName, State, Target, TimeMs};
+use conclave_core::{Change, Permission, PrincipalName, State, Target, TimeMs};
 use conclave_door_kit::Visit;
 use conclave_env::Remote;
 use conclave_proto::v1::{self as wire, ReadConsistency::Linearizable};
@@ -53,7 +53,7 @@ impl AccessApi {
         replica.with_state(|state: &State| {
             if owner.as_ref() != Some(&caller.principal) {
                 let may = |act| caller.may(state, act, Target::CLUSTER);
-                may(Act::ReadAudit).or_else(|_| may(Act::ManageAccess))?;
+                may(Permission::ReadAudit).or_else(|_| may(Permission::ManageAccess))?;
             }
             let is_wanted = |name: &PrincipalName| {
                 *name.as_str() > *asked.after && owner.as_ref().is_none_or(|it| it == name)

@@ -13,7 +13,7 @@ use crate::limits::{DEADLINE_DEFAULT, RECORDS_EXAMINED_PER_PAGE, TAIL_POLL};
 use crate::services::frames::frames;
 use conclave_core::limits::FORGOTTEN_RECORDS_MAX;
 use conclave_core::refusal::Malformation;
-use conclave_core::{Act, AuditSequence, Change, Refusal, Target};
+use conclave_core::{AuditSequence, Change, Permission, Refusal, Target};
 use conclave_keystore::LogToSign;
 use conclave_proto::v1 as wire;
 use conclave_raft::Replica;
@@ -31,7 +31,7 @@ const TAIL_AHEAD: usize = 100;
 pub(crate) struct AuditApi(pub(crate) Arc<NodeContext>);
 
 fn check(replica: &Replica, caller: &Caller) -> Result<(), ServiceError> {
-    replica.with_state(|state| caller.may(state, Act::ReadAudit, Target::CLUSTER))
+    replica.with_state(|state| caller.may(state, Permission::ReadAudit, Target::CLUSTER))
 }
 
 type Reader = fn(&Replica, AuditSequence, usize) -> Result<Vec<wire::AuditEntry>, ServiceError>;
@@ -219,7 +219,9 @@ impl AuditApi {
             .read(caller, convert::consistency(asked.consistency)?)
             .await?;
         check(&replica, caller).or_else(|_| {
-            replica.with_state(|state| caller.may(state, Act::ReadAudit, Target::keyring(keyring)))
+            replica.with_state(|state| {
+                caller.may(state, Permission::ReadAudit, Target::keyring(keyring))
+            })
         })?;
         let size = replica.with_state(|state| state.audit().size());
         let page = || {

@@ -12,7 +12,7 @@ use crate::services::frames::frames;
 use conclave_core::clouds::{CloudStep, Difference, Order, Report, Wanted};
 use conclave_core::limits::{CLOUD_REPORT_KEYS_MAX, CLOUD_VERSIONS_MAX};
 use conclave_core::{
-    Act, Change, KeyName, Later, PrincipalName, Refusal, Revision, State, Target, sha256,
+    Change, KeyName, Later, Permission, PrincipalName, Refusal, Revision, State, Target, sha256,
 };
 use conclave_proto::v1 as wire;
 use conclave_proto::v1::ReadConsistency::Linearizable;
@@ -237,7 +237,7 @@ pub(super) fn target_name(text: &str) -> Result<KeyName, ServiceError> {
 
 fn may_see(state: &State, caller: &Caller, keyring: &str) -> Result<(), ServiceError> {
     let may = |act| caller.may(state, act, Target::keyring(keyring));
-    may(Act::Bridge).or_else(|_| may(Act::ReadAudit))
+    may(Permission::Bridge).or_else(|_| may(Permission::ReadAudit))
 }
 
 /// A place in the list is the name of a copy, or the id of another key after a space.

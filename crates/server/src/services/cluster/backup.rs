@@ -9,7 +9,7 @@ use crate::error::ServiceError;
 use crate::limits::{BACKUP_PIECES_AHEAD, BACKUP_SILENCE_MAX, DEADLINE_DEFAULT};
 use conclave_backup::{Manifest, Packer, SETTINGS_ROW};
 use conclave_core::custody::{Backup, BackupStep};
-use conclave_core::{Act, Change, Feature, Refusal, State, Table, Target};
+use conclave_core::{Change, Feature, Permission, Refusal, State, Table, Target};
 use conclave_keystore::LogToSign;
 use conclave_proto::v1::{
     BackupPiece, ConfirmBackupRequest, ConfirmBackupResponse, TakeBackupRequest,
@@ -133,7 +133,10 @@ impl Sender {
     /// A backup can take hours, so the caller is checked for each piece.
     async fn send(&self, piece: BackupPiece) -> Result<(), ServiceError> {
         self.certified.check()?;
-        let may = |state: &State| self.caller.may(state, Act::TakeBackup, Target::CLUSTER);
+        let may = |state: &State| {
+            self.caller
+                .may(state, Permission::TakeBackup, Target::CLUSTER)
+        };
         self.context.replica.get()?.with_state(may)?;
         if *self.context.stopping.borrow() {
             return Err(ServiceError::Stopping);

@@ -12,7 +12,8 @@ use conclave_core::limits::{
 use conclave_core::observations::plain_within;
 use conclave_core::places::{BackupJob, Destination, Leftover, RepositoryErasure, Retention};
 use conclave_core::{
-    Act, Body, Change, Command, Feature, JobId, Later, Outcome, PlaceId, Revision, Target, TimeMs,
+    Body, Change, Command, Feature, JobId, Later, Outcome, Permission, PlaceId, Revision, Target,
+    TimeMs,
 };
 use conclave_keystore::{LogToSign, exits};
 use conclave_proto::v1 as wire;
@@ -111,7 +112,7 @@ impl ClusterApi {
 
     fn check_job(&self, caller: &Caller) -> Result<(), ServiceError> {
         self.0.replica.get()?.with_state(|state| {
-            caller.may(state, Act::TakeBackup, Target::CLUSTER)?;
+            caller.may(state, Permission::TakeBackup, Target::CLUSTER)?;
             Ok(state.require(Feature::BackupJobs)?)
         })
     }

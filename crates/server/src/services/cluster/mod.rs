@@ -19,7 +19,7 @@ use crate::jobs::check_support;
 use crate::services::frames::frames;
 use crate::telemetry::RecentWarnings;
 use backup::Pieces;
-use conclave_core::{Act, Change, Level, State, Target};
+use conclave_core::{Change, Level, Permission, State, Target};
 use conclave_proto::v1 as wire;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
@@ -47,7 +47,11 @@ impl ClusterApi {
         asked: wire::ClusterStatusRequest,
     ) -> Result<wire::NodeStatus, ServiceError> {
         let mut status = self.0.status();
-        let may_see = |state: &State| caller.may(state, Act::ReadAudit, Target::CLUSTER).is_ok();
+        let may_see = |state: &State| {
+            caller
+                .may(state, Permission::ReadAudit, Target::CLUSTER)
+                .is_ok()
+        };
         let replica = self.0.replica.any();
         let may_see = replica.as_ref().is_some_and(|it| it.with_state(may_see));
         if let Some(replica) = replica {
@@ -139,7 +143,7 @@ impl ClusterApi {
         context
             .replica
             .get()?
-            .with_state(|state| caller.may(state, Act::Seal, Target::CLUSTER))?;
+            .with_state(|state| caller.may(state, Permission::Seal, Target::CLUSTER))?;
         tracing::info!(principal = %caller.principal, "asked to reload the configuration");
         let reloaded = to_its_end(async move {
             let changed = context
@@ -157,7 +161,7 @@ impl ClusterApi {
     /// Needs no quorum, because somebody asks for the details when the cluster is in trouble.
     async fn details(&self, caller: &Caller) -> Result<wire::NodeDetails, ServiceError> {
         let replica = self.0.replica.get()?;
-        replica.with_state(|state| caller.may(state, Act::ReadAudit, Target::CLUSTER))?;
+        replica.with_state(|state| caller.may(state, Permission::ReadAudit, Target::CLUSTER))?;
         let details = || wire::NodeDetails {
             configuration: format!("{:#?}", self.0.settings()),
             metrics: self.0.metrics(),

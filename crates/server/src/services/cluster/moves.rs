@@ -8,7 +8,7 @@ use crate::limits::MOVE_PROBE_MAX;
 use conclave_core::limits::MEMBERS_MAX;
 use conclave_core::members::{Addresses, Member, MemberChange};
 use conclave_core::refusal::MemberRefusal;
-use conclave_core::{Act, Change, NodeId, Refusal, Target};
+use conclave_core::{Change, NodeId, Permission, Refusal, Target};
 use conclave_env::Expect;
 use conclave_proto::v1 as wire;
 use futures::future::try_join_all;
@@ -39,7 +39,8 @@ impl ClusterApi {
             .collect();
         let (replica, change) = (self.0.replica.get()?, MemberChange::Move(all.clone()));
         // By this node's own state, because there may be no quorum.
-        replica.with_state(|state| caller.may(state, Act::ManageMembers, Target::CLUSTER))?;
+        replica
+            .with_state(|state| caller.may(state, Permission::ManageMembers, Target::CLUSTER))?;
         if count != all.len() || !change.is_well_formed() {
             return Err(Refusal::from(MemberRefusal::Malformed).into());
         }

@@ -5,7 +5,7 @@ use crate::callers::Caller;
 use crate::error::ServiceError;
 use crate::limits::FIRST_USES_AT_ONCE;
 use crate::services::keys::KeyApi;
-use conclave_core::{Act, Call, EncryptionContext, KeyName, Reason, RequestId, Target};
+use conclave_core::{Call, EncryptionContext, KeyName, Permission, Reason, RequestId, Target};
 use conclave_proto::v1 as wire;
 use futures::FutureExt as _;
 use futures::future::join_all;
@@ -37,7 +37,10 @@ impl CryptoApi {
                     ..caller.call(state)
                 };
                 let target = Target::key(name, None);
-                state.access().decide(&call, Act::Encrypt, target).is_ok()
+                state
+                    .access()
+                    .decide(&call, Permission::Encrypt, target)
+                    .is_ok()
             });
         });
         let names: BTreeSet<_> = uses.into_iter().map(|(name, _)| name).collect();

@@ -5,7 +5,7 @@ use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::limits::{AUTHORITY_PROPOSAL_MS, SHORT_RECORD_MAX};
 use conclave_core::custody::{CustodianSignature, authority_decision};
-use conclave_core::{Act, Custody, Target, TimeMs};
+use conclave_core::{Custody, Permission, Target, TimeMs};
 use conclave_crypto::approval;
 use conclave_pki::Certificate;
 use conclave_pki::limits::REQUEST_BYTES_MAX;
@@ -23,7 +23,7 @@ impl NodeContext {
     ) -> Result<AuthorityProposal, ServiceError> {
         let custody = self.replica.get()?.with_state(|state| {
             if !state.custodians().is_custodian(&caller.principal) {
-                caller.may(state, Act::ManageMembers, Target::CLUSTER)?;
+                caller.may(state, Permission::ManageMembers, Target::CLUSTER)?;
             }
             Ok::<_, ServiceError>(state.custody().cloned())
         })?;

@@ -6,7 +6,7 @@ use crate::error::ServiceError;
 use crate::services::{convert, page_token};
 use crate::time::timestamp;
 use conclave_core::{
-    Act, AliasView, Change, Denial, ExpectedAlias, KeyId, KeyName, Keys, State, Written,
+    AliasView, Change, Denial, ExpectedAlias, KeyId, KeyName, Keys, Permission, State, Written,
 };
 use conclave_proto::v1 as wire;
 
@@ -118,7 +118,7 @@ impl KeyApi {
 
 /// The key whose aliases the caller asks for. `name` is the key's own name or an alias.
 fn key_of(state: &State, caller: &Caller, name: &KeyName) -> Result<KeyId, ServiceError> {
-    caller.may(state, Act::ReadKey, state.keys().target(name))?;
+    caller.may(state, Permission::ReadKey, state.keys().target(name))?;
     let missing = || Denial::KeyNotFound(name.clone());
     let (key, _) = state.keys().named(name).ok_or_else(missing)?;
     Ok(key.info.id)

@@ -4,7 +4,7 @@ use super::KeyApi;
 use crate::callers::Caller;
 use crate::error::ServiceError;
 use crate::uses::Chosen;
-use conclave_core::{Act, Denial, ImportJobId, Protection, Refusal, VersionNumber};
+use conclave_core::{Denial, ImportJobId, Permission, Protection, Refusal, VersionNumber};
 use conclave_keystore::Imported;
 use conclave_proto::v1::{self as wire, ReadConsistency::Linearizable};
 
@@ -22,7 +22,7 @@ impl KeyApi {
             context.read(caller, Linearizable).await?,
         );
         let (job, protection, ours, shown) = replica.with_state(|state| {
-            for act in [Act::ImportKey, Act::ReadKey] {
+            for act in [Permission::ImportKey, Permission::ReadKey] {
                 caller.may(state, act, state.keys().target(&name))?;
             }
             let is_usable = |it: &&conclave_core::ImportJob| {

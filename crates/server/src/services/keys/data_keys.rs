@@ -11,8 +11,8 @@ use crate::services::{convert, page_token};
 use conclave_core::limits::LEASE_MS;
 use conclave_core::regions::Extent;
 use conclave_core::{
-    Act, Change, DataKey, DataKeyChange, DataKeyId, Denial, KeyName, Keys, Labels, Later, LifeStep,
-    Revision, State, TimeMs, VersionNumber,
+    Change, DataKey, DataKeyChange, DataKeyId, Denial, KeyName, Keys, Labels, Later, LifeStep,
+    Permission, Revision, State, TimeMs, VersionNumber,
 };
 use conclave_proto::v1 as wire;
 
@@ -133,7 +133,7 @@ impl KeyApi {
             let found = state.keys().data_key(id)?;
             let name = &state.keys().by_id(found.key)?.info.name;
             caller
-                .may(state, Act::ReadKey, state.keys().target(name))
+                .may(state, Permission::ReadKey, state.keys().target(name))
                 .ok()?;
             let seen = seen(&state.refused_key(name, None), Some((id, found.revision)))?;
             Some((convert::data_key(name, id, found, self.now(state)), seen))
@@ -146,7 +146,7 @@ impl KeyApi {
             let found = state.keys().data_key(id);
             let found = found.and_then(|it| Some((it, &state.keys().by_id(it.key)?.info.name)));
             let (found, name) = found.ok_or(ServiceError::UnknownDataKey(id))?;
-            caller.may(state, Act::ReadKey, state.keys().target(name))?;
+            caller.may(state, Permission::ReadKey, state.keys().target(name))?;
             // No lease without this date lasts until a later one.
             let soon = TimeMs(self.now(state).0.saturating_add(*LEASE_MS.end()));
             let is_stopped = found.life().is_some_and(|it| {
@@ -191,7 +191,7 @@ impl KeyApi {
         let consistency = convert::consistency(asked.consistency)?;
         let replica = self.0.read(caller, consistency).await?;
         let page = |state: &State| {
-            caller.may(state, Act::ReadKey, state.keys().target(&wanted.key))?;
+            caller.may(state, Permission::ReadKey, state.keys().target(&wanted.key))?;
             wanted.page(state, self.now(state))
         };
         if !wanted.unique_label.is_empty() {

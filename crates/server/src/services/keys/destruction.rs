@@ -11,7 +11,7 @@ use crate::time::timestamp;
 use conclave_core::audit::history::erasures_of;
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::{
-    Act, AuditSequence, Denial, Destroyed, Destruction, Key, KeyId, NodeId, State, TimeMs,
+    AuditSequence, Denial, Destroyed, Destruction, Key, KeyId, NodeId, Permission, State, TimeMs,
     VersionNumber, places,
 };
 use conclave_keystore::{LogToSign, Unsealed};
@@ -101,7 +101,7 @@ fn certify(
 fn check_erased_everywhere(state: &State, key: &Key, done: Destroyed) -> Result<(), ServiceError> {
     if let Some(refusal) = state
         .access()
-        .ask_home(Act::ReadKey)
+        .ask_home(Permission::ReadKey)
         .filter(|_| key.info.is_of_home())
     {
         return Err(ServiceError::OnlyAtHome(refusal.explain()));

@@ -12,9 +12,9 @@ use crate::services::convert;
 use crate::time::timestamp;
 use conclave_core::keys::JobFields;
 use conclave_core::{
-    Act, Algorithm, Change, ImportJob, ImportJobId, ImportLife, ImportMethod, ImportTarget, KeyId,
-    KeyName, KeySpec, KeyringName, Later, Loan, Material, NewImportJob, Protection, Refusal, State,
-    TimeMs, VersionNumber, Wrapped, Written, sha256,
+    Algorithm, Change, ImportJob, ImportJobId, ImportLife, ImportMethod, ImportTarget, KeyId,
+    KeyName, KeySpec, KeyringName, Later, Loan, Material, NewImportJob, Permission, Protection,
+    Refusal, State, TimeMs, VersionNumber, Wrapped, Written, sha256,
 };
 use conclave_crypto::PublicKey;
 use conclave_keystore::{Imported, KeystoreError, VersionPlace};
@@ -180,7 +180,7 @@ impl KeyApi {
             let job = state.keys().import_job(id);
             let job = job.ok_or(Refusal::ImportJobNotFound(id))?;
             let target = conclave_core::Target::keyring(job.keyring.as_str());
-            caller.may(state, Act::ReadKey, target)?;
+            caller.may(state, Permission::ReadKey, target)?;
             wire_job(state, id, job)
         })
     }
@@ -203,7 +203,7 @@ impl KeyApi {
                 wanted
                     .as_ref()
                     .is_none_or(|keyring| *keyring == job.keyring)
-                    && caller.may(state, Act::ReadKey, target).is_ok()
+                    && caller.may(state, Permission::ReadKey, target).is_ok()
             };
             let jobs = state.keys().import_jobs().filter(|(_, job)| seen(job));
             let jobs = jobs.map(|(id, job)| wire_job(state, id, job));

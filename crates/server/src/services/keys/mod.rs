@@ -20,8 +20,8 @@ use crate::limits::WRITE_CONFLICTS_MAX;
 use crate::services::frames::frames;
 use conclave_core::regions::Extent;
 use conclave_core::{
-    Act, Change, Denial, KeyId, KeyState, Material, Origin, Refusal, Revision, State, Transition,
-    Wrapped, Written,
+    Change, Denial, KeyId, KeyState, Material, Origin, Permission, Refusal, Revision, State,
+    Transition, Wrapped, Written,
 };
 use conclave_keystore::VersionPlace;
 use conclave_proto::{ApiRequest, v1 as wire};
@@ -259,7 +259,7 @@ impl KeyApi {
         let own = |state: &State| {
             let (key, _) = state.keys().named(&name)?;
             caller
-                .may(state, Act::ReadKey, state.keys().target(&name))
+                .may(state, Permission::ReadKey, state.keys().target(&name))
                 .ok()?;
             let seen = seen(&state.refused_key(&name, None), None)?;
             Some((Self::shown(state, key), seen))

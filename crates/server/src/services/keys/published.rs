@@ -4,8 +4,8 @@
 use crate::limits::{JWKS_KEYS_MAX, KEYS_EXAMINED_PER_PAGE};
 use conclave_core::limits::ROOM_WARNING_PARTS;
 use conclave_core::{
-    Act, Authentication, Key, KeyState, KeyVersion, PrincipalName, State, TimeMs, VersionNumber,
-    Versions,
+    Authentication, Key, KeyState, KeyVersion, Permission, PrincipalName, State, TimeMs,
+    VersionNumber, Versions,
 };
 use std::collections::BTreeSet;
 use std::iter::once;
@@ -80,7 +80,7 @@ pub(crate) fn nearly_full(state: &State, now: TimeMs) -> BTreeSet<&str> {
     let publisher = publisher();
     let rules = state
         .access()
-        .allowing(&publisher, Act::ReadKey)
+        .allowing(&publisher, Permission::ReadKey)
         .filter(|it| it.principal.is_some());
     let mut keyrings: BTreeSet<_> = rules.map(|it| it.scope.keyring()).collect();
     let most = JWKS_KEYS_MAX - JWKS_KEYS_MAX / ROOM_WARNING_PARTS;
@@ -117,7 +117,7 @@ fn choose_among<'a>(
     // A rule for all principals does not mean the whole world.
     let scopes: Vec<_> = access
         .side_of(&call)
-        .allowing(&publisher, Act::ReadKey)
+        .allowing(&publisher, Permission::ReadKey)
         .filter(|it| it.principal.is_some() && it.scope.keyring() == keyring)
         .map(|it| it.scope.to_string())
         .collect();
@@ -128,7 +128,9 @@ fn choose_among<'a>(
         let name = key.info.name.as_str();
         let is_named = scopes.iter().any(|it| it.eq_ignore_ascii_case(name));
         let is_chosen = (is_named || scopes.iter().any(|it| it == keyring))
-            && access.decide(&call, Act::ReadKey, key.into()).is_ok()
+            && access
+                .decide(&call, Permission::ReadKey, key.into())
+                .is_ok()
             && versions(key).next().is_some();
         is_chosen.then_some(Chosen { key, is_named })
     };

@@ -9,8 +9,8 @@ use conclave_core::limits::VERSIONS_PER_KEY_MAX;
 use conclave_core::refusal::{ChangedRefusal, NameRefusal};
 use conclave_core::regions::Extent;
 use conclave_core::{
-    Act, Change, ExpectedKey, Feature, Goal, Impact, KeyId, KeyName, KeyState, KeyUpdate,
-    NewRotation, Refusal, Revision, VersionNumber,
+    Change, ExpectedKey, Feature, Goal, Impact, KeyId, KeyName, KeyState, KeyUpdate, NewRotation,
+    Permission, Refusal, Revision, VersionNumber,
 };
 use conclave_keystore::VersionPlace;
 use conclave_proto::v1::ReadConsistency::Linearizable;
@@ -129,7 +129,11 @@ impl KeyApi {
             .read(caller, Linearizable)
             .await?
             .with_state(|state| {
-                caller.may(state, Act::ReadKey, state.keys().target(&update.name))?;
+                caller.may(
+                    state,
+                    Permission::ReadKey,
+                    state.keys().target(&update.name),
+                )?;
                 Ok(state.changes_left(update, self.0.env.clock.now())?)
             })
     }

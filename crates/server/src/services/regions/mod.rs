@@ -26,7 +26,7 @@ use conclave_core::limits::{LEASE_DEFAULT_MS, LEASE_MS, MEMBERS_MAX, QUOTA_PERCE
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{Decision, HandBack, Offer, Proof, RegionStep, ShareState, Trust};
 use conclave_core::{
-    Act, Change, ClusterId, Feature, Fingerprint, KeyringName, Later, Refusal, RegionName,
+    Change, ClusterId, Feature, Fingerprint, KeyringName, Later, Permission, Refusal, RegionName,
     Standing, State, Target,
 };
 use conclave_input::OFFER_PREFIX;
@@ -54,7 +54,7 @@ impl RegionApi {
                 let is_custodian = state.custodians().is_custodian(&caller.principal)
                     && caller.reads(state).standing == Standing::Certified;
                 if !is_custodian {
-                    caller.may(state, Act::ReadAudit, Target::CLUSTER)?;
+                    caller.may(state, Permission::ReadAudit, Target::CLUSTER)?;
                 }
                 let mut all = self.0.regions(state);
                 for it in all.home.iter_mut().flat_map(|it| &mut it.keyrings) {

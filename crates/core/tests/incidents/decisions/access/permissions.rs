@@ -4,7 +4,7 @@ use super::rules;
 use crate::incidents::cluster::{Cluster, ring, who};
 use crate::incidents::logins::credential;
 use crate::incidents::rules::{add, remove};
-use conclave_core::{Act, Call, Level, Standing, Target};
+use conclave_core::{Call, Level, Permission, Standing, Target};
 
 #[test]
 fn a_denial_counts_only_while_its_condition_holds() {
@@ -15,7 +15,7 @@ fn a_denial_counts_only_while_its_condition_holds() {
             source,
             ..Call::of(&ann)
         };
-        let decision = access.decide(&call, Act::Encrypt, Target::keyring("a"));
+        let decision = access.decide(&call, Permission::Encrypt, Target::keyring("a"));
         assert_eq!(decision.is_ok(), is_allowed, "{source}");
     }
 }
@@ -38,7 +38,7 @@ fn random_bytes_need_a_keyring_and_an_unknown_id_needs_any_key() {
             ..Call::of(&ann)
         };
         let may = |act| rules(lines).decide_anywhere(&call, act).is_ok();
-        let allowed = [Act::Random, Act::Decrypt].map(may);
+        let allowed = [Permission::Random, Permission::Decrypt].map(may);
         assert_eq!(allowed, expected, "{lines} {standing:?}");
     }
 }

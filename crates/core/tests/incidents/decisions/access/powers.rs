@@ -3,7 +3,7 @@
 use super::rules;
 use crate::incidents::cluster::key;
 use crate::incidents::rules::rule;
-use conclave_core::{Act, Labels, Target};
+use conclave_core::{Labels, Permission, Target};
 
 /// Asks about the key `a/k`, which has the label `env = dev`, and then about its keyring.
 fn on_key_and_keyring<T>(ask: impl Fn(Target<'_>) -> T) -> [T; 2] {
@@ -72,8 +72,8 @@ fn a_denial_of_all_calls_removes_a_power_and_other_restrictions_are_exceptions()
         let access = rules(&format!("allow {allowed}; {restriction}"));
         let restriction = rule(restriction);
         let expected = left.map(|left| match left {
-            Whole => vec![(Act::Sign, vec![])],
-            Part => vec![(Act::Sign, vec![&restriction])],
+            Whole => vec![(Permission::Sign, vec![])],
+            Part => vec![(Permission::Sign, vec![&restriction])],
             Nothing => vec![],
         });
         let powers: [Vec<_>; 2] = on_key_and_keyring(|target| {

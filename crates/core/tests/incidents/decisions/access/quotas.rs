@@ -5,7 +5,7 @@ use crate::incidents::cluster::{Cluster, key, who};
 use crate::incidents::regions::{Pair, sharing};
 use crate::incidents::rules::{add, remove, rule};
 use conclave_core::refusal::RegionRefusal;
-use conclave_core::{Act, AuditOperation, Call, Refusal, State, Table, Target, TimeMs};
+use conclave_core::{AuditOperation, Call, Permission, Refusal, State, Table, Target, TimeMs};
 
 const LIMIT: &str = "limit * encrypt 100/day on a";
 
@@ -17,11 +17,15 @@ fn limited() -> Cluster {
 fn a_limit_counts_only_the_uses_that_it_matches() {
     let (ann, name) = (who("ann"), key("a/k"));
     for (line, act, expected) in [
-        ("limit ann user 1/s on a", Act::Sign, 1),
-        ("limit ann user 1/s on a", Act::ReadKey, 0),
-        ("limit ann verify 1/s on a", Act::Sign, 0),
-        ("limit ann user 1/s on a/l", Act::Sign, 0),
-        ("limit ann user 1/s on a when label.env = dev", Act::Sign, 0),
+        ("limit ann user 1/s on a", Permission::Sign, 1),
+        ("limit ann user 1/s on a", Permission::ReadKey, 0),
+        ("limit ann verify 1/s on a", Permission::Sign, 0),
+        ("limit ann user 1/s on a/l", Permission::Sign, 0),
+        (
+            "limit ann user 1/s on a when label.env = dev",
+            Permission::Sign,
+            0,
+        ),
     ] {
         let access = rules(line);
         let limits = access.limits(Call::of(&ann), act, Target::key(&name, None));

@@ -8,7 +8,7 @@ use crate::incidents::regions::{Pair, step};
 use crate::incidents::rules::{add, remove};
 use crate::incidents::tokens::CERTIFICATE;
 use conclave_core::regions::{RegionStep, Vote};
-use conclave_core::{Act, Authentication, Change, CredentialId, Rule, UseRecord};
+use conclave_core::{Authentication, Change, CredentialId, Permission, Rule, UseRecord};
 
 const OF_HOME: Authentication = Authentication::HomeCertificate([7; 32]);
 
@@ -26,15 +26,15 @@ fn the_same_name_on_both_sides_gives_no_right_on_the_other_side() {
     pair.region.must("root", add("allow ann all on *"));
     pair.catch_up();
     for (act, name, expected) in [
-        (Act::Encrypt, "a/k", [true, false]),
-        (Act::UseCompromised, "a/k", [true, false]),
-        (Act::ReadKey, "a/k", [true, true]),
-        (Act::ReadAudit, "a/k", [false, true]),
-        (Act::ExportKey, "a/k", [false, false]),
-        (Act::RotateKey, "a/k", [false, false]),
-        (Act::Encrypt, "b/k", [false, true]),
-        (Act::ReadKey, "b/k", [false, true]),
-        (Act::Random, "b/k", [true, true]),
+        (Permission::Encrypt, "a/k", [true, false]),
+        (Permission::UseCompromised, "a/k", [true, false]),
+        (Permission::ReadKey, "a/k", [true, true]),
+        (Permission::ReadAudit, "a/k", [false, true]),
+        (Permission::ExportKey, "a/k", [false, false]),
+        (Permission::RotateKey, "a/k", [false, false]),
+        (Permission::Encrypt, "b/k", [false, true]),
+        (Permission::ReadKey, "b/k", [false, true]),
+        (Permission::Random, "b/k", [true, true]),
     ] {
         let allowed = [OF_HOME, CERTIFICATE].map(|proof| pair.region.may(proof, act, name));
         assert_eq!(allowed, expected, "{act:?} {name}");
@@ -101,7 +101,7 @@ fn a_takeover_keeps_homes_callers_and_rules_and_the_newest_keys_of_its_issuers()
         };
         region.must(custodian, step(RegionStep::TakeOver(vote)));
     }
-    assert!(region.may(OF_HOME, Act::Encrypt, "a/k"));
+    assert!(region.may(OF_HOME, Permission::Encrypt, "a/k"));
     assert!(!region.state.call(&who("ann"), &OF_HOME, "").is_of_home);
     let keys = region.state.logins().key_set("https://i.example");
     assert_eq!(keys.unwrap().text, "two");

@@ -2,13 +2,13 @@
 
 use crate::incidents::cluster::{Cluster, DAY, HOUR, ring, who};
 use conclave_core::rules::RuleError;
-use conclave_core::{Act, Call, Pairs, Rule, TimeMs};
+use conclave_core::{Call, Pairs, Permission, Rule, TimeMs};
 
 fn error(line: &str) -> Option<RuleError> {
     line.parse::<Rule>().err()
 }
 
-fn allows(cluster: &Cluster, call: &Call<'_>, act: Act) -> bool {
+fn allows(cluster: &Cluster, call: &Call<'_>, act: Permission) -> bool {
     cluster
         .state
         .access()
@@ -122,7 +122,7 @@ fn hours_include_their_beginning_and_not_their_end() {
             time: TimeMs(time),
             ..Call::of(&ann)
         });
-        let allowed = calls.map(|call| allows(&cluster, &call, Act::ReadKey));
+        let allowed = calls.map(|call| allows(&cluster, &call, Permission::ReadKey));
         assert_eq!(allowed, [false, true, true, false], "{hours}");
     }
 }
@@ -132,9 +132,9 @@ fn a_context_counts_only_if_it_matches_and_the_act_has_one() {
     let cluster = Cluster::with_rules(&["allow ann user on a when context.tenant = acme"]);
     let ann = who("ann");
     for (act, tenant, expected) in [
-        (Act::Encrypt, "acme", true),
-        (Act::Encrypt, "other", false),
-        (Act::Sign, "acme", false),
+        (Permission::Encrypt, "acme", true),
+        (Permission::Encrypt, "other", false),
+        (Permission::Sign, "acme", false),
     ] {
         let context = Pairs::new([("tenant".into(), tenant.into())].into()).unwrap();
         let call = Call {

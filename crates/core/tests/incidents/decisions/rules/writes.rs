@@ -8,8 +8,8 @@ use crate::incidents::rules::{add, label};
 use conclave_core::clouds::CloudStep;
 use conclave_core::rules::Why;
 use conclave_core::{
-    Act, Change, DataKeyId, Forbidden, ImportJobId, ImportLife, ImportMethod, KeyringName, Later,
-    NewImportJob, Pairs, Protection,
+    Change, DataKeyId, Forbidden, ImportJobId, ImportLife, ImportMethod, KeyringName, Later,
+    NewImportJob, Pairs, Permission, Protection,
 };
 
 #[test]
@@ -58,11 +58,11 @@ fn a_refusal_says_what_the_caller_lacks() {
     let decrypt =
         "the caller may not decrypt with this key: this needs a rule that allows `decrypt`";
     for (act, end) in [
-        (Act::Decrypt, decrypt),
-        (Act::TakeBackup, "allows `backup` on `*`"),
-        (Act::Seal, "allows `seal` on `*`, or a custodian"),
-        (Act::Unseal, "needs a custodian"),
-        (Act::Approve, "proposal that names the caller"),
+        (Permission::Decrypt, decrypt),
+        (Permission::TakeBackup, "allows `backup` on `*`"),
+        (Permission::Seal, "allows `seal` on `*`, or a custodian"),
+        (Permission::Unseal, "needs a custodian"),
+        (Permission::Approve, "proposal that names the caller"),
     ] {
         let text = Forbidden::from(act).to_string();
         assert!(text.ends_with(end), "{text}");
@@ -93,7 +93,7 @@ fn a_share_needs_both_a_custodian_and_a_certificate() {
     let mut cluster = Cluster::logged_in();
     let refused = |why| {
         Err(Forbidden {
-            act: Act::Unseal,
+            act: Permission::Unseal,
             why,
         }
         .into())

@@ -1,4 +1,4 @@
-//! What callers do, and the roles: names for sets of acts.
+//! What callers do, and the roles: names for sets of permissions.
 
 use crate::level::{Feature, Level};
 use serde::{Deserialize, Serialize};
@@ -19,40 +19,41 @@ const ROLES: [(&str, u8); 4] = [
     ("user", USER),
 ];
 
-/// The smallest thing on which a rule can allow an act.
+/// The smallest thing on which a rule can allow a permission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum On {
-    /// A key, and limits count the act.
+    /// A key, and limits count the permission.
     Use,
     Key,
     Keyring,
     Cluster,
-    /// No rule allows the act.
+    /// No rule allows the permission.
     Nothing,
 }
 
-macro_rules! acts {
-    ($($act:ident, $name:literal, $roles:expr, $on:ident, $words:literal;)+) => {
-        /// What a caller wants to do. Stored by its place in this list, so new acts come last.
+macro_rules! permissions {
+    ($($permission:ident, $name:literal, $roles:expr, $on:ident, $words:literal;)+) => {
+        /// What a caller wants to do. Stored by its place in this list, so new permissions come last.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-        pub enum Act {
-            $($act,)+
+        #[serde(rename = "Act")]
+        pub enum Permission {
+            $($permission,)+
         }
 
-        impl Act {
-            pub const ALL: &[Self] = &[$(Self::$act,)+];
+        impl Permission {
+            pub const ALL: &[Self] = &[$(Self::$permission,)+];
 
             fn row(self) -> (&'static str, u8, On, &'static str) {
                 match self {
-                    $(Self::$act => ($name, $roles, On::$on, $words),)+
+                    $(Self::$permission => ($name, $roles, On::$on, $words),)+
                 }
             }
         }
     };
 }
 
-// The name in rules, the roles that have the act, and the words of a refusal.
-acts! {
+// The name in rules, the roles that have the permission, and the words of a refusal.
+permissions! {
     Encrypt,            "encrypt",         USER,                    Use,        "encrypt with this key";
     Decrypt,            "decrypt",         USER,                    Use,        "decrypt with this key";
     Sign,               "sign",            USER,                    Use,        "sign with this key";
@@ -93,8 +94,8 @@ acts! {
     Forward,            "forward",         0,                       Keyring,    "make this change through a region";
 }
 
-impl Act {
-    /// The acts that a rule can name.
+impl Permission {
+    /// The permissions that a rule can name.
     pub fn in_rules() -> impl Iterator<Item = Self> {
         Self::ALL
             .iter()
@@ -118,7 +119,7 @@ impl Act {
         found.map_or(Level::FIRST, |(_, feature)| feature.level())
     }
 
-    /// Custodians need no rule for this act.
+    /// Custodians need no rule for this permission.
     pub fn is_for_custodians(self) -> bool {
         matches!(self, Self::Seal | Self::Unseal)
     }
@@ -131,7 +132,7 @@ impl Act {
         self.row().3
     }
 
-    /// Only ciphertexts are bound to a context. For any other act, a caller could claim any context.
+    /// Only ciphertexts are bound to a context. For any other permission, a caller could claim any context.
     pub(super) fn has_context(self) -> bool {
         matches!(self, Self::Encrypt | Self::Decrypt | Self::UseCompromised)
     }
@@ -141,62 +142,65 @@ impl Act {
     }
 }
 
-/// The roles and acts of a rule. Roles are stored as roles, so a rule gets the acts that its roles gain later.
+/// The roles and permissions of a rule. Roles are stored as roles, so a rule gets the permissions that its roles gain later.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Acts {
+#[serde(rename = "Acts")]
+pub struct PermissionSet {
     roles: u8,
-    acts: u64,
+    #[serde(rename = "acts")]
+    permissions: u64,
 }
 
-impl Acts {
+impl PermissionSet {
     pub(super) const ADMIN: Self = Self {
         roles: ADMIN,
-        acts: 0,
+        permissions: 0,
     };
 
-    pub fn contains(self, act: Act) -> bool {
+    pub fn contains(self, permission: Permission) -> bool {
         // Older rules have only `state`, so it includes `deactivate` and `compromise`.
-        let wider = if matches!(act, Act::Deactivate | Act::Compromise) {
-            Act::ChangeState
+        let wider = if matches!(permission, Permission::Deactivate | Permission::Compromise) {
+            Permission::ChangeState
         } else {
-            act
+            permission
         };
-        (self.acts & (act.bit() | wider.bit()) != 0 || self.roles & (act.row().1 | ALL) != 0)
-            && act.on() != On::Nothing
+        (self.permissions & (permission.bit() | wider.bit()) != 0
+            || self.roles & (permission.row().1 | ALL) != 0)
+            && permission.on() != On::Nothing
     }
 
-    pub(crate) fn each(self) -> impl Iterator<Item = Act> {
-        Act::in_rules().filter(move |it| self.contains(*it))
+    pub(crate) fn each(self) -> impl Iterator<Item = Permission> {
+        Permission::in_rules().filter(move |permission| self.contains(*permission))
     }
 
-    /// Without the acts that only a role or `state` brings.
-    pub(crate) fn named(self) -> impl Iterator<Item = Act> {
-        Act::in_rules().filter(move |act| self.acts & act.bit() != 0)
+    /// Without the permissions that only a role or `state` brings.
+    pub(crate) fn named(self) -> impl Iterator<Item = Permission> {
+        Permission::in_rules().filter(move |permission| self.permissions & permission.bit() != 0)
     }
 
     pub(crate) fn without(self, other: Self) -> Self {
         Self {
             roles: self.roles & !other.roles,
-            acts: self.acts & !other.acts,
+            permissions: self.permissions & !other.permissions,
         }
     }
 
     pub(crate) fn with(mut self, name: &str) -> Option<Self> {
         match ROLES.iter().find(|(role, _)| *role == name) {
             Some((_, role)) => self.roles |= role,
-            None => self.acts |= name.parse::<Act>().ok()?.bit(),
+            None => self.permissions |= name.parse::<Permission>().ok()?.bit(),
         }
         Some(self)
     }
 }
 
-impl fmt::Display for Acts {
+impl fmt::Display for PermissionSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let roles = ROLES
             .iter()
             .filter(|(_, role)| self.roles & role != 0)
             .map(|(name, _)| *name);
-        let names: Vec<_> = roles.chain(self.named().map(Act::as_str)).collect();
+        let names: Vec<_> = roles.chain(self.named().map(Permission::as_str)).collect();
         f.write_str(&names.join(","))
     }
 }
