@@ -3,7 +3,7 @@
 #
 #   image.sh FOLDER ARCHIVE [PACKAGE…]
 #
-# FOLDER has the programs conclaved and conclave, or their Debian packages. The image also gets each PACKAGE, such as softhsm2.
+# FOLDER has the programs of `make node`, or their Debian packages. The image also gets each PACKAGE, such as softhsm2.
 # Needs root, buildah, debootstrap and a mirror of Debian, but no registry: debootstrap makes the base. Only this base stays on the machine.
 set -euo pipefail
 

@@ -24,6 +24,14 @@ put() {
     install -D -m "${2:-644}" /dev/stdin "$root/$1"
 }
 
+# put_program FILE FOLDER MODE: the symbols stay, so that backtraces name functions.
+put_program() {
+    mkdir -p "$root/$2"
+    strip --strip-debug -o "$root/$2/$1" "$programs/$1"
+    chmod "$3" "$root/$2/$1"
+    linked+=("$root/$2/$1")
+}
+
 # put_man_pages SECTION
 put_man_pages() {
     local folder=$root/usr/share/man/man$1
@@ -51,7 +59,7 @@ put_files() {
         put_man_pages 8
         put_service
         put lib/systemd/system/conclaved-backup.service <cluster/deploy/conclaved-backup.service
-        put usr/sbin/conclaved-setup 755 <cluster/debian/conclaved/conclaved-setup
+        put_program conclaved-setup usr/sbin 755
         put usr/share/conclaved/node.toml <cluster/deploy/node.toml
         put etc/needrestart/conf.d/conclaved.conf <cluster/debian/conclaved/needrestart.conf
         put DEBIAN/conffiles <<</etc/needrestart/conf.d/conclaved.conf
@@ -72,7 +80,7 @@ put_files() {
 
 put_control() {
     local libraries size_kib
-    libraries=$(cd "$work" && dpkg-shlibdeps --warnings=0 -O "$program")
+    libraries=$(cd "$work" && dpkg-shlibdeps --warnings=0 -O "${linked[@]}")
     # The answer of du would depend on the file system.
     size_kib=$(find "$root" -type f -printf '%s\n' | awk '{ sum += int(($1 + 2047) / 1024) } END { print sum }')
     put DEBIAN/control <<END
@@ -88,12 +96,10 @@ END
 mkdir -p "$out"
 while read -r -u 3 name file _; do
     root=$work/debian/$name
-    program=$root/usr/bin/$file mode=755
-    [[ $file != *.so ]] || program=$root/usr/lib/conclave/$file mode=644
-    mkdir -p "$root/DEBIAN" "${program%/*}"
-    # The symbols stay, so that backtraces name functions.
-    strip --strip-debug -o "$program" "$programs/$file"
-    chmod "$mode" "$program"
+    folder=usr/bin mode=755 linked=()
+    [[ $file != *.so ]] || folder=usr/lib/conclave mode=644
+    program=$root/$folder/$file
+    put_program "$file" "$folder" "$mode"
     put_files
     put_control
     dpkg-deb --root-owner-group "-Z${DEB_COMPRESSION:-xz}" --build "$root" "$out"

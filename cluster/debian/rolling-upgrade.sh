@@ -3,7 +3,8 @@
 #
 #   rolling-upgrade.sh OLD NEW
 #
-# OLD and NEW are folders with conclaved and conclave. OLD also has the program load. NEW must support a higher level than OLD.
+# OLD and NEW are folders with conclaved and conclave. OLD also has the program load, and NEW has conclaved-setup. NEW must support a
+# higher level than OLD.
 set -euo pipefail
 # shellcheck source-path=SCRIPTDIR source=machines.sh
 source "$(dirname "$0")/machines.sh"
@@ -40,7 +41,10 @@ roots_are_equal() {
 }
 
 release=$("$repository/chaos/releases/build" --commit)
-make_packages "$old" 1.0-1 conclaved conclave
+# A release before 0.4.0 has no program conclaved-setup.
+mkdir "$work/old"
+cp --symbolic-link "$(realpath "$old")"/conclave{,d} "$(realpath "$new")/conclaved-setup" "$work/old"
+make_packages "$work/old" 1.0-1 conclaved conclave
 make_packages "$new" 2.0-1 conclaved conclave
 make_network
 for node in "${nodes[@]}"; do

@@ -106,8 +106,28 @@ END
     expect 0 '' on 4 bash -c ': </dev/tcp/127.0.0.1/7104'
     [[ -z $(on 4 sh -c "find /run -name 'conclaved-setup*'; systemctl list-units --quiet --all 'conclaved-setup*'") ]] ||
         fail 'conclaved-setup has left a unit or a file'
-    burn 4
     say "conclaved-setup enrols in the unit's sandbox, follows its drop-ins, and says that the node runs only when it listens"
+}
+
+# Goes on with the node of test_setup_in_sandbox. [console] has `cert` and `key`, as [tls] has.
+test_setup_with_console() {
+    local pid key=/opt/vendor/run/data/tls/key.pem
+    expect 0 '' on 4 env HOME=/root conclave authority admit --passphrase-file /phrase
+    expect 0 '' on 4 sh -e <<'END'
+cd /etc/conclave
+openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost -addext subjectAltName=DNS:localhost \
+    -addext basicConstraints=CA:FALSE -keyout console.key -out console.pem
+chown conclave console.*
+printf '[console]\nlisten = "localhost:7604"\ndomain = "localhost"\ncert = "console.pem"\nkey = "console.key"\n' >>node.toml
+END
+    pid=$(main_pid 4)
+    expect 0 'has its certificate already' on 4 conclaved-setup enrol /invitations/solo.invitation
+    [[ $(main_pid 4) == "$pid" ]] || fail 'with [console], a repeated enrol has restarted the node'
+    expect 0 'the node can start' on 4 conclaved-setup
+    on 4 chmod 0644 "$key"
+    expect 1 "all users have access to $key" on 4 conclaved-setup
+    burn 4
+    say 'with [console], a repeated enrol leaves the node running, and a TLS key that all can read is refused'
 }
 
 test_start() {
@@ -192,6 +212,7 @@ test_install
 test_setup_keeps_root_apart
 test_setup_passes_arguments
 test_setup_in_sandbox
+test_setup_with_console
 test_start
 test_plugin
 test_upgrade

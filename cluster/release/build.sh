@@ -78,6 +78,7 @@ while read -r -u 8 name file _; do
         # The path is an input of the compiler, so it must be the same in every folder.
         build_with -Cprofile-use=/dev/fd/9 "$name" 9<"$profile"
         cp "${node%/*}/$file" "$folder/programs"
+        [[ $name != conclaved ]] || cp "$node-setup" "$folder/programs"
     else
         [[ $name != conclave ]] || wait "$making_cli"
         cluster/release/programs.sh "$name" -- "${options[@]}" --target-dir "$clients"

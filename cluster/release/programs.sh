@@ -11,6 +11,7 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 # The name, which the Debian package has too; the file; cargo's package; its workspace.
+# The program conclaved-setup is in both packages of conclaved, so it is built and shipped with it.
 readonly shipped="\
 conclaved            conclaved              conclave-server      .
 conclave             conclave               conclave-cli         .

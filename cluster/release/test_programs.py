@@ -83,7 +83,8 @@ class Packages(unittest.TestCase):
             for target in package["targets"]
             if {"bin", "cdylib"} & set(target["kind"]) and Path(package["manifest_path"]).is_relative_to(ROOT / "crates")
         }
-        self.assertEqual(programs, {(file, package) for _, file, package, _ in shipped()})
+        with_the_node = {("conclaved-setup", "conclave-server")}
+        self.assertEqual(programs, {(file, package) for _, file, package, _ in shipped()} | with_the_node)
 
     def test_every_program_has_a_package_that_the_manual_lists(self) -> None:
         for file, pattern in (("cluster/debian/control", r"^Package: (.*)"), ("docs/operate/install.md", r"^\| `(conclave\S*)` \|")):

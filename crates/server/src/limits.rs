@@ -325,6 +325,9 @@ pub const MOVE_PROBE_MAX: Duration = Duration::from_secs(3);
 /// How often a node tries to take over a port that it has just closed, and the pause between two tries.
 pub const PORT_FREE_TRIES: u32 = 50;
 pub const PORT_FREE_PAUSE: Duration = Duration::from_millis(20);
+/// How long `conclaved-setup` waits until a node listens, and how often it looks.
+pub const SETUP_START_MAX: Duration = Duration::from_secs(300);
+pub const SETUP_START_PAUSE: Duration = Duration::from_millis(500);
 /// Invitations whose requests wait for the authority on one node. Two requests show that an invitation was copied.
 pub const REQUESTS_WAITING_MAX: usize = 1_024;
 pub const REQUESTS_EACH_INVITATION: usize = 2;

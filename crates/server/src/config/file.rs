@@ -2,13 +2,14 @@
 
 use super::members::{FileMember, check_members};
 use super::{
-    Archive, Console, Hsm, JoinFile, Keys, Kmip, Log, Pkcs11, Port, Raft, Tls, TlsKey, Traces, Web,
+    Archive, ConfigError, Console, Hsm, JoinFile, Keys, Kmip, Log, Pkcs11, Port, Raft, Tls, TlsKey,
+    Traces, Web,
 };
 use crate::limits::{HSM_KEYS_MIN, HSM_SESSIONS_MAX};
 use conclave_core::limits::{LONG_TOKEN_MAX_MS, VOTERS_MAX};
 use conclave_core::members::{Member, is_address};
 use conclave_core::{ClusterId, NodeId, PrincipalName};
-use conclave_input::locate;
+use conclave_input::{locate, toml_error};
 use conclave_keystore::limits::LOADED_VERSIONS_MAX;
 use conclave_tls::{Proxies, server_name};
 use serde::Deserialize;
@@ -39,6 +40,14 @@ pub(super) struct File {
 }
 
 impl File {
+    /// Parses the text, and checks no value. `path` is for errors.
+    pub(super) fn parse(text: &str, path: &Path) -> Result<Self, ConfigError> {
+        toml::from_str(text).map_err(|error| ConfigError::Parse {
+            path: path.to_owned(),
+            why: toml_error(text, error.span().map(|span| span.start), error.message()),
+        })
+    }
+
     /// An error names the field.
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
         check_raft(&self.raft).map_err(|rule| ("raft", rule))?;

@@ -4,6 +4,7 @@ mod file;
 mod join_file;
 mod managed;
 mod members;
+mod outline;
 mod portable;
 #[cfg(test)]
 mod tests;
@@ -12,11 +13,12 @@ mod web;
 use conclave_core::members::Member;
 use conclave_core::{ClusterId, Level, NodeId, PrincipalName};
 use conclave_env::network;
-use conclave_input::{Input, InputError, Kind, locate, toml_error};
+use conclave_input::{Input, InputError, Kind, locate};
 use conclave_tls::Proxies;
 use file::File;
 pub use join_file::JoinFile;
 pub use managed::{ManagedFiles, save_addresses};
+pub use outline::Outline;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -392,10 +394,7 @@ impl Config {
         path: &Path,
         joining: Option<JoinFile>,
     ) -> Result<Self, ConfigError> {
-        let file: File = toml::from_str(text).map_err(|error| ConfigError::Parse {
-            path: path.to_owned(),
-            why: toml_error(text, error.span().map(|it| it.start), error.message()),
-        })?;
+        let file = File::parse(text, path)?;
         let wrong = |field, rule: String| ConfigError::Value {
             path: path.to_owned(),
             field,
