@@ -66,6 +66,11 @@ all_endpoints() {
     printf '%s' "$list"
 }
 
+# lasts CERTIFICATE: whether it is there, and will be valid for a day more.
+lasts() {
+    openssl x509 -in "$1" -noout -checkend 86400 >/dev/null 2>&1
+}
+
 # Prints the node's process id if it runs. A recycled id does not count: the command line must be ours.
 node_pid() {
     local pid

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# A certificate authority for development, and certificates of nodes and principals. Keeps those that are good.
+# An authority made with OpenSSL, and certificates of nodes and principals. Keeps those that are good. It serves the tests of a set-up
+# by hand, and development clusters that release 0.3.0 or an earlier one has made.
 #
 #   pki.sh DIR CLUSTER_ID
 #
@@ -12,7 +13,6 @@ source "$(dirname "$0")/lib.sh"
 readonly dir=${1:?usage: pki.sh DIR CLUSTER_ID}
 readonly cluster=conclave://${2:?usage: pki.sh DIR CLUSTER_ID}
 readonly days=365
-readonly renew_before_s=86400
 
 make_key() {
     openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out "$1" 2>/dev/null
@@ -29,9 +29,7 @@ public_key() {
 # is_good NAME: key and certificate are there, belong together, and will be valid for a day more.
 is_good() {
     local cert=$dir/$1.pem key
-    [[ -s $cert ]] && key=$(public_key "$1") &&
-        openssl x509 -in "$cert" -noout -checkend "$renew_before_s" >/dev/null 2>&1 &&
-        [[ $(openssl x509 -in "$cert" -noout -pubkey) == "$key" ]]
+    lasts "$cert" && key=$(public_key "$1") && [[ $(openssl x509 -in "$cert" -noout -pubkey) == "$key" ]]
 }
 
 # request NAME: prints a certificate request.
@@ -72,18 +70,8 @@ issue() {
     mv "$dir/$name.pem.new" "$dir/$name.pem"
 }
 
-# Signed by itself and no authority, so a browser that trusts it trusts nothing else.
-make_console() {
-    is_good console && return
-    make_key "$dir/console.key"
-    openssl req -x509 -new -sha256 -key "$dir/console.key" -days "$days" -out "$dir/console.pem" \
-        -subj '/CN=Conclave development console' -addext 'basicConstraints=critical,CA:FALSE' \
-        -addext 'subjectAltName=DNS:*.conclave.localhost'
-}
-
 mkdir -p "$dir"
 make_authority
-make_console
 for node in "${nodes[@]}"; do
     issue "node$node" "URI:$cluster/node/$node,DNS:localhost,IP:127.0.0.1" 'serverAuth,clientAuth'
 done

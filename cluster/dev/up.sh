@@ -8,6 +8,7 @@ source "$(dirname "$0")/lib.sh"
 readonly target_dir=${CARGO_TARGET_DIR:-${dev_dir%/cluster/dev}/target}
 readonly hsm=${HSM:-pkcs11}
 readonly pki_dir=$run_dir/pki
+readonly authority=(--authority "$pki_dir/authority" --passphrase-file "$pki_dir/passphrase")
 readonly demo_key=demo/first
 
 # --- files -------------------------------------------------------------------------------------
@@ -28,7 +29,7 @@ choose_hsm() {
 link_programs() {
     local program
     mkdir -p "$run_dir/bin"
-    for program in conclaved conclave; do
+    for program in conclaved conclaved-setup conclave; do
         [[ -x $target_dir/debug/$program ]] || fail "$target_dir/debug/$program is missing: run make up"
         ln -sfn "$target_dir/debug/$program" "$run_dir/bin/$program"
     done
@@ -44,63 +45,97 @@ make_token() {
     [[ $hsm == pkcs11 ]] || return 0
     export SOFTHSM2_CONF=$dir/softhsm2.conf
     [[ ! -e $dir/token-made ]] || return 0
-    rm -rf "$dir/tokens" "$pki_dir/node$node.csr"
+    rm -rf "$dir/tokens"
     mkdir -p "$dir/tokens"
     printf '%s\n' "directories.tokendir = $dir/tokens" 'objectstore.backend = file' \
         'log.level = ERROR' 'slots.removable = false' >"$SOFTHSM2_CONF"
     printf '%s' "$(openssl rand -hex 16)" >"$dir/pin"
-    softhsm2-util --init-token --free --label "conclave-node$node" \
+    softhsm2-util --init-token --free --label conclave \
         --pin "$(cat "$dir/pin")" --so-pin "$(openssl rand -hex 16)" >/dev/null ||
         fail "softhsm2-util could not make a token in $dir/tokens"
     touch "$dir/token-made"
 }
 
-write_config() {
-    local node=$1 file member module key
-    file=$(node_dir "$node")/config.toml
-    [[ ! -e $file ]] || return 0
-    {
-        printf '# Of the development cluster; made by cluster/dev/up.sh.\n'
-        printf '[cluster]\nid = "%s"\nadmins = ["admin"]\n' "$(cat "$run_dir/cluster-id")"
-        for member in "${nodes[@]}"; do
-            printf '\n[[cluster.members]]\nid = %s\nname = "node%s"\napi = "%s"\npeer = "%s"\n' \
-                "$member" "$member" "$(api_address "$member")" "$(peer_address "$member")"
-        done
-        printf '\n[node]\nid = %s\ndata_dir = "data"\n' "$node"
-        printf '# For development only: lets grpcurl list the services.\nreflection = true\n'
-        printf '\n[log]\nformat = "text"\nlevel = "info"\n'
-        printf '\n[web]\nlisten = "%s"\ndoors = ["aws", "xks", "jwks", "vault"]\n' "$(web_address "$node")"
-        printf '\n[kmip]\nlisten = "%s"\nallow_tls_1_2 = true\n' "$(kmip_address "$node")"
-        printf '\n[console]\nlisten = "%s"\ndomain = "conclave.localhost"\n' "$(console_address "$node")"
-        printf 'cert = "../pki/console.pem"\nkey = "../pki/console.key"\n'
-        printf '\n[metrics]\nlisten = "%s"\n' "$(metrics_address "$node")"
-        key=../pki/node$node.key
-        [[ $hsm != pkcs11 ]] || key=hsm:node$node
-        printf '\n[tls]\nca = "../pki/ca.pem"\ncert = "../pki/node%s.pem"\nkey = "%s"\n' "$node" "$key"
-        if [[ $hsm == pkcs11 ]]; then
-            module=$("$dev_dir/softhsm-module.sh")
-            printf '\n[hsm]\nkind = "pkcs11"\nmodule = "%s"\ntoken = "conclave-node%s"\npin_file = "pin"\n' \
-                "$module" "$node"
-        else
-            printf '\n[hsm]\nkind = "software"\n'
-        fi
-    } >"$file.new"
-    mv "$file.new" "$file"
+# conclaved_of NODE ARGUMENT…
+conclaved_of() {
+    SOFTHSM2_CONF=$(node_dir "$1")/softhsm2.conf conclaved --config "$(node_dir "$1")/config.toml" "${@:2}"
 }
 
-# The private key of a node's certificate is in its HSM, if there is one: what is on the disk lets nobody pose as the node.
-request_certificate() {
-    local node=$1 dir request=$pki_dir/node$1.csr
+plan() {
+    local node options=(--hsm software)
+    [[ $hsm != pkcs11 ]] || options=(--hsm "$("$dev_dir/softhsm-module.sh")")
+    for node in "${nodes[@]}"; do
+        options+=(--node "node$node=$(api_address "$node")")
+    done
+    rm -rf "$pki_dir/authority"
+    openssl rand -hex 16 >"$pki_dir/passphrase"
+    conclave cluster plan "${options[@]}" "${custodians[@]/#/--custodian=}" --threshold "$threshold" --admin admin --name localhost \
+        --backup-to none --expires 30d --out "$pki_dir/invitations" "${authority[@]}" --output json |
+        python3 -c 'import json, sys; print(json.load(sys.stdin)["cluster_id"])' >"$run_dir/cluster-id"
+}
+
+# A plan gives all nodes the same ports for these APIs, so nodes on one host get theirs here.
+write_config() {
+    local node=$1 dir text
     dir=$(node_dir "$node")
-    if [[ -s $request ]] || ! grep -q '^key = "hsm:' "$dir/config.toml"; then
-        return
-    fi
-    SOFTHSM2_CONF=$dir/softhsm2.conf conclaved certificate-request --config "$dir/config.toml" \
-        >"$request.new" 2>>"$dir/log" || {
+    text=$(conclaved_of "$node" enrol "$pki_dir/invitations/node$node.invitation" --data-dir "$dir/data" --print config)
+    text=${text/'"json"'/'"text"'}
+    text=${text/'[node]'/$'[node]\n# For development only: lets grpcurl list the services.\nreflection = true'}
+    cat >"$dir/config.toml.new" <<END
+$text
+
+[web]
+listen = "$(web_address "$node")"
+doors = ["aws", "xks", "jwks", "vault"]
+
+[kmip]
+listen = "$(kmip_address "$node")"
+allow_tls_1_2 = true
+
+[console]
+listen = "$(console_address "$node")"
+domain = "conclave.localhost"
+cert = "../pki/console.pem"
+key = "../pki/console.key"
+END
+    mv "$dir/config.toml.new" "$dir/config.toml"
+}
+
+enrol() {
+    local node=$1 dir
+    dir=$(node_dir "$node")
+    [[ ! -e $pki_dir/node$node.pem ]] || return 0
+    mkdir -p "$dir"
+    (make_token "$node")
+    [[ -e $dir/config.toml ]] || write_config "$node"
+    conclaved_of "$node" enrol "$pki_dir/invitations/node$node.invitation" >>"$dir/log" 2>&1 || {
         tail -n 5 "$dir/log" >&2
-        fail "node $node: its HSM made no key for its certificate, see $dir/log"
+        fail "node $node could not enrol, see $dir/log"
     }
-    mv "$request.new" "$request"
+    # This link works when the node is admitted.
+    ln -sfn "../node$node/data/tls/cert.pem" "$pki_dir/node$node.pem"
+    [[ $hsm == pkcs11 ]] || ln -sfn "../node$node/data/tls/key.pem" "$pki_dir/node$node.key"
+}
+
+issue() {
+    local files=$pki_dir/$1
+    ! lasts "$files.pem" || return 0
+    rm -f "$files.pem" "$files.key"
+    conclave authority issue --principal "$1" --key-out "$files.key" --out "$files.pem" "${authority[@]}" >/dev/null
+}
+
+# Signed by itself and no authority, so a browser that trusts it trusts nothing else.
+make_console_certificate() {
+    ! lasts "$pki_dir/console.pem" || return 0
+    openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out "$pki_dir/console.key"
+    openssl req -x509 -new -sha256 -key "$pki_dir/console.key" -days 365 -out "$pki_dir/console.pem" \
+        -subj '/CN=Conclave development console' -addext 'basicConstraints=critical,CA:FALSE' \
+        -addext 'subjectAltName=DNS:*.conclave.localhost'
+}
+
+# Release 0.3.0 and earlier made the authority with OpenSSL.
+is_planned() {
+    [[ ! -e $pki_dir/ca.key ]]
 }
 
 quote() {
@@ -145,28 +180,37 @@ write_profiles() {
 }
 
 make_files() {
-    local node
+    local node principal
     mkdir -p "$run_dir"/custodians "$pki_dir"
     choose_hsm
     link_programs
-    [[ -s $run_dir/cluster-id ]] || openssl rand -hex 16 >"$run_dir/cluster-id"
-    for node in "${nodes[@]}"; do
-        mkdir -p "$(node_dir "$node")"
-        (make_token "$node")
-        write_config "$node"
-        request_certificate "$node"
-    done
-    "$dev_dir/pki.sh" "$pki_dir" "$(cat "$run_dir/cluster-id")"
     write_env
     write_profiles
+    # shellcheck disable=SC1091 # just written
+    source "$run_dir/env"
+    is_planned || "$dev_dir/pki.sh" "$pki_dir" "$(cat "$run_dir/cluster-id")"
+    make_console_certificate
+    is_planned || return 0
+    [[ -s $run_dir/cluster-id ]] || plan
+    cp "$pki_dir/authority/ca.pem" "$pki_dir"
+    for node in "${nodes[@]}"; do
+        enrol "$node"
+    done
+    for principal in admin "${principals[@]}" "${custodians[@]}"; do
+        issue "$principal"
+    done
 }
 
 # --- nodes -------------------------------------------------------------------------------------
 
+listens() {
+    (exec 3<>"/dev/tcp/${1%:*}/${1#*:}") 2>/dev/null
+}
+
 # check_port NODE ADDRESS: nobody listens there.
 check_port() {
-    local host=${2%:*} port=${2#*:} holder=''
-    if (exec 3<>"/dev/tcp/$host/$port") 2>/dev/null; then
+    local port=${2#*:} holder=''
+    if listens "$2"; then
         holder=$(ss -Hltnp "sport = :$port" 2>/dev/null | grep -o 'users:.*' || true)
         fail "node $1 cannot start: port $port is in use${holder:+ by $holder}. Stop what holds it, and try again"
     fi
@@ -182,12 +226,6 @@ start_node() {
     check_port "$node" "$(console_address "$node")"
     check_port "$node" "$(metrics_address "$node")"
     [[ $hsm != pkcs11 ]] || export SOFTHSM2_CONF=$dir/softhsm2.conf
-    if [[ -z $(ls -A "$dir/data" 2>/dev/null) ]]; then
-        conclaved format --config "$dir/config.toml" >>"$dir/log" 2>&1 || {
-            tail -n 5 "$dir/log" >&2
-            fail "node $node: its data directory could not be prepared, see $dir/log"
-        }
-    fi
     # As in cluster/deploy/conclaved.service.
     MALLOC_MMAP_THRESHOLD_=131072 setsid nohup conclaved --config "$dir/config.toml" >>"$dir/log" 2>&1 </dev/null 9>&- &
     printf '%s\n' "$!" >"$dir/pid"
@@ -237,6 +275,25 @@ wait_until() {
             fail "waited $start_deadline_s s in vain for $1: see $run_dir/node*/log"
         fi
         sleep 0.2
+    done
+}
+
+all_listen() {
+    local node
+    for node in "${nodes[@]}"; do
+        listens "$(api_address "$node")" || return
+    done
+}
+
+# Brings the nodes their first certificates, and later new ones.
+certify_nodes() {
+    local node command=admit
+    for node in "${nodes[@]}"; do
+        ! lasts "$pki_dir/node$node.pem" || continue
+        [[ ! -e $pki_dir/node$node.pem ]] || command=renew
+        wait_until 'the nodes to listen' all_listen
+        conclave authority "$command" --timeout "${start_deadline_s}s" "${authority[@]}" >/dev/null
+        return
     done
 }
 
@@ -405,9 +462,8 @@ END
 
 lock_cluster
 make_files
-# shellcheck disable=SC1091 # just written
-source "$run_dir/env"
 start_nodes
+certify_nodes
 wait_until 'the nodes to answer' all_answer
 wait_until 'a leader' cluster_answers
 bring_custody
