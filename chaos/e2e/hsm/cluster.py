@@ -1,4 +1,7 @@
-"""Sets up a cluster on given tokens by hand, as an operator does, and runs its nodes."""
+"""Plans a cluster on given tokens, and runs its nodes.
+
+The nodes are formatted and certified by hand: `conclaved enrol` would refuse the faulty devices that these tests need.
+"""
 
 import secrets
 from collections.abc import Sequence
@@ -6,7 +9,7 @@ from pathlib import Path
 from typing import Self
 
 import harness
-from harness import Done, Process, documents, run, until
+from harness import Done, Process, documents, plan, run, until
 
 from .tokens import Token
 
@@ -20,23 +23,16 @@ class Node(harness.Node):
         super().__init__(f"node{number}", cluster.folder / f"node{number}.toml", token.variables)
         self.cluster, self.number, self.token, self.settings = cluster, number, token, settings
         self.pin_file = cluster.folder / f"{self.name}.pin"
-        self.names = f"URI:conclave://{cluster.id}/node/{number},IP:127.0.0.1"
+        self.invitation = cluster.folder / f"invitations/{self.name}.invitation"
+
+    @property
+    def names(self) -> str:
+        return f"URI:conclave://{self.cluster.id}/node/{self.number},IP:127.0.0.1"
 
     def use_tls_key(self, key: str) -> None:
-        sections = f"""
-            [tls]
-            ca = "ca.pem"
-            cert = "{self.name}.pem"
-            key = "{key}"
-            [hsm]
-            kind = "pkcs11"
-            module = "{self.token.module}"
-            token = "{self.token.label}"
-            pin_file = "{self.pin_file.name}"
-            residency = "token"
-            {self.settings}
-        """
-        self.configure(self.cluster.id, "admin", self.cluster.nodes, self.name, sections)
+        files = {"data_dir": self.name, "ca": "ca.pem", "cert": f"{self.name}.pem", "key": key, "pin_file": self.pin_file.name}
+        token = {"module": str(self.token.module), "token": self.token.label}
+        self.configure(self.invitation, files | token | {"format": "text"}, self.settings)
 
     def conclaved(self, line: str, check: bool = False) -> Done:
         return run(f"conclaved {line} --config {self.name}.toml", folder=self.cluster.folder, variables=self.token.variables, check=check)
@@ -93,12 +89,9 @@ class Cluster:
     def __init__(self, folder: Path, tokens: Sequence[Token], settings: str = "") -> None:
         """`settings` are further lines for `[hsm]`."""
         folder.mkdir(mode=0o700)
-        self.folder, self.id = folder, secrets.token_hex(16)
+        self.folder = folder
         self.nodes = [Node(self, number, token, settings) for number, token in enumerate(tokens, 1)]
-        run(
-            f"openssl req -x509 {NEW_KEY} -days 90 -subj /CN=ca -keyout ca.key -out ca.pem -addext keyUsage=critical,keyCertSign",
-            folder=folder,
-        )
+        self.id = plan(folder, self.nodes, f"--admin admin --custodian {','.join(CUSTODIANS)} --hsm softhsm --auto-unseal")
         for who in ("admin", *CUSTODIANS):
             self.certify(who, f"URI:conclave://{self.id}/principal/{who}", f"{NEW_KEY} -keyout {who}.key")
         for node in self.nodes:

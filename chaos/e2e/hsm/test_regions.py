@@ -180,7 +180,8 @@ class Sites(Case):
         for site in self.north, south:
             site.nodes[0].kill()
 
-        node = south.nodes[0] = Node(south.cluster, 2, self.token(SoftHsm), "")
+        node = Node(south.cluster, 2, self.token(SoftHsm), "")
+        node.invitation, south.nodes[0] = south.nodes[0].invitation, node
         node.pin_file.touch(mode=0o600)
         node.pin_file.write_text(node.token.pin)
         node.use_tls_key("node2.key")
@@ -189,7 +190,7 @@ class Sites(Case):
         place = f"--name node2 --api {node.api} --peer {node.peer}"
         restored = node.conclaved(f"restore {place} --file backup --verifier-key {verifier_key} --accept-loss", check=True)
         node.number = int(re.findall(r"\b\d{11,}\b", restored.stderr.decode())[-1])
-        south.cluster.certify("node2", f"URI:conclave://{south.cluster.id}/node/{node.number},IP:127.0.0.1", f"{NEW_KEY} -keyout node2.key")
+        south.cluster.certify("node2", node.names, f"{NEW_KEY} -keyout node2.key")
         node.start()
         south.vote("custody unseal")
         self.assertEqual(south("region hsm status")["fingerprint"], fingerprint)

@@ -23,9 +23,14 @@ class ByHand:
         for action in (f"-revoke {self.former.home}/cert.pem", "-gencrl -out crl.pem"):
             ops.run(f"openssl ca -config ca.cnf -cert ca.pem -keyfile ca.key {action}")
         tls = f'[tls]\nca = "trusted.pem"\ncert = "cert.pem"\nkey = "key.pem"\ncrl = ["{ops.home}/crl.pem"]\n'
+        members = "".join(
+            f'[[cluster.members]]\nid = {number}\nname = "{node.name}"\napi = "{node.api}"\npeer = "{node.peer}"\n'
+            for number, node in enumerate(world.nodes, 1)
+        )
         for number, node in enumerate(world.nodes, 1):
             self.certify(node, f"node/{number},IP:{node.host}", "serverAuth,clientAuth")
-            node.configure(self.cluster, "ops", world.nodes, "data", f'[hsm]\nkind = "software"\n{tls}')
+            own = f'[node]\nid = {number}\ndata_dir = "data"\n[hsm]\nkind = "software"\n'
+            node.config.write_text(f'[cluster]\nid = "{self.cluster}"\nadmins = ["ops"]\n{members}{own}{tls}')
 
     def certify(self, owner: Machine, names: str, usages: str) -> None:
         ca = self.world.ops.home

@@ -187,10 +187,6 @@ class Node(Machine, harness.Node):
     def new_address(self) -> str:
         return self.world.address(self.host)
 
-    @property
-    def place(self) -> str:
-        return f"{self.name}={self.api}:{split(self.peer)[1]}"
-
     def enrolment(self, invitation: Path | None = None) -> str:
         return f"conclaved enrol --config node.toml --data-dir data {invitation or self.world.invitation(self.name)}"
 

@@ -18,6 +18,7 @@ use conclave_env::os::OsEntropy;
 use conclave_tls::TlsNetwork;
 use std::collections::BTreeMap;
 use std::env;
+use std::net::TcpStream;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -64,7 +65,7 @@ impl Cluster {
         })
     }
 
-    /// Formats and starts three nodes. There was no ceremony yet.
+    /// Enrols and starts three nodes. There was no ceremony yet.
     pub async fn boot_new(options: Options) -> Result<Self> {
         let mut cluster = Self::prepare(options)?;
         cluster.boot_all().await?;
@@ -78,12 +79,29 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Formats and starts all nodes, and waits for a leader.
+    /// Enrols, starts and admits all nodes, as the README does. Waits for a leader.
     pub async fn boot_all(&mut self) -> Result<()> {
+        futures::future::try_join_all(self.nodes.iter().map(Node::enrol)).await?;
+        self.nodes.iter_mut().try_for_each(Node::spawn)?;
+        for id in NODES {
+            let listens = async || TcpStream::connect(self.layout.api(id)).ok();
+            until(&format!("the port of node {id}"), listens).await?;
+        }
+        self.layout.authority().admit().await?;
+        self.all_answer().await
+    }
+
+    /// Like [`Cluster::boot_all`], but the nodes are only formatted. So they use the certificates and lists that their
+    /// configurations name.
+    pub async fn boot_by_hand(&mut self) -> Result<()> {
         for id in NODES {
             self.node(id).format().await?;
             self.node(id).spawn()?;
         }
+        self.all_answer().await
+    }
+
+    async fn all_answer(&mut self) -> Result<()> {
         for id in NODES {
             self.answers(id).await?;
         }

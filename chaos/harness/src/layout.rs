@@ -1,18 +1,22 @@
-//! Writes the files of a cluster: configurations, certificates, tokens.
+//! The files of a cluster. `conclave cluster plan` makes the authority, and `conclaved enrol` the configurations, in which the harness
+//! changes single settings.
 
+use super::authority::{Authority, output_of};
+use super::binaries::binary;
 use super::node::Node;
 use super::pki::{Credentials, Pki};
 use super::ports;
 use super::token::Token;
 use anyhow::{Context as _, Result};
-use conclave_env::Entropy as _;
-use conclave_env::os::OsEntropy;
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::fs;
 use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
+use std::process::Command;
+use toml::{Table, Value};
+
+const TOKEN_LABEL: &str = "conclave-test";
 
 pub const NODES: RangeInclusive<u64> = 1..=3;
 
@@ -54,7 +58,7 @@ impl Default for Options {
 /// The paths, addresses and certificates of a cluster.
 pub struct Layout {
     dir: PathBuf,
-    cluster_id: [u8; 16],
+    authority: Authority,
     api: BTreeMap<u64, String>,
     peer: BTreeMap<u64, String>,
     web: BTreeMap<u64, String>,
@@ -66,49 +70,67 @@ pub struct Layout {
 impl Layout {
     /// Writes all files below `dir`, and starts nothing. SoftHSM must be installed.
     pub fn create(dir: &Path, options: Options) -> Result<Self> {
-        let mut cluster_id = [0; 16];
-        OsEntropy::new().fill(&mut cluster_id);
-        let hosts = options.hosts;
-        let host = |id| hosts[place(id)];
-        let address = |id| ports::draw().map(|port| (id, format!("{}:{port}", host(id))));
+        let host = |id| options.hosts[index(id)];
+        let addresses = || -> Result<BTreeMap<_, _>> {
+            let address = |id| Ok((id, format!("{}:{}", host(id), ports::draw()?)));
+            NODES.map(address).collect()
+        };
+        let (api, peer, web) = (addresses()?, addresses()?, addresses()?);
         let token = |id| Ok((id, new_token(dir, id)?));
+        let tokens: BTreeMap<_, _> = NODES.map(token).collect::<Result<_>>()?;
+        let mut plan = vec![format!("--token={TOKEN_LABEL}")];
+        plan.push(match options.hsm {
+            HsmKind::Software => "--hsm=software".to_owned(),
+            HsmKind::SoftHsm | HsmKind::SoftHsmUnwrapRsa => {
+                format!("--hsm={}", tokens[&1].module.display())
+            }
+        });
+        for id in NODES {
+            let (_, peer_port) = peer[&id].split_once(':').context("a port")?;
+            plan.push(format!("--node=node{id}={}:{peer_port}", api[&id]));
+        }
+        let authority = Authority::plan(dir, &plan)?;
+        let pki = Pki::of(&dir.join("pki"), &authority)?;
+        for id in NODES {
+            pki.node(id, host(id))?;
+        }
+        let dir = dir.to_owned();
         let layout = Self {
-            dir: dir.to_owned(),
-            cluster_id,
-            api: NODES.map(address).collect::<Result<_>>()?,
-            peer: NODES.map(address).collect::<Result<_>>()?,
-            web: NODES.map(address).collect::<Result<_>>()?,
-            tokens: NODES.map(token).collect::<Result<_>>()?,
-            pki: Pki::create(&dir.join("pki"), cluster_id)?,
+            dir,
+            authority,
+            api,
+            peer,
+            web,
+            tokens,
+            pki,
             options,
         };
         for id in NODES {
-            layout.pki.node(id, host(id))?;
-            fs::create_dir_all(layout.node_dir(id))?;
-            fs::write(layout.config_path(id), layout.config(id)?)?;
+            layout.save_config(id, &layout.config(id, id)?)?;
         }
         Ok(layout)
     }
 
-    /// Writes the files of a node that joins. Its key is in its HSM, unless it is a tiebreaker.
+    /// Writes the files of a node that joins without an invitation. Its key is in its HSM, unless it is a tiebreaker.
     pub fn add(&mut self, id: u64, [api, peer]: [String; 2], is_tiebreaker: bool) -> Result<()> {
         self.api.insert(id, api);
         self.peer.insert(id, peer);
         self.web.insert(id, ports::free_address()?);
         self.tokens.insert(id, new_token(&self.dir, id)?);
-        fs::create_dir_all(self.node_dir(id))?;
-        let config = self.config(id)?;
-        let config = if is_tiebreaker {
+        let mut config = self.config(id, *NODES.start())?;
+        section(&mut config, "cluster").remove("members");
+        section(&mut config, "node").remove("id");
+        if is_tiebreaker {
             self.pki.node(id, Ipv4Addr::LOCALHOST)?;
-            let (before, _) = config.split_once("[hsm]").context("the last section")?;
-            format!("{before}[hsm]\nkind = \"none\"\n")
+            *section(&mut config, "hsm") = "kind = 'none'".parse()?;
         } else {
-            config.replace(
-                &format!("{}/pki/node{id}.key", self.dir.display()),
-                "hsm:tls",
-            )
-        };
-        Ok(fs::write(self.config_path(id), config)?)
+            section(&mut config, "tls").insert("key".into(), "hsm:tls".into());
+        }
+        self.save_config(id, &config)
+    }
+
+    pub(crate) fn authority(&self) -> &Authority {
+        &self.authority
     }
 
     /// The variables that let a program call these nodes as `principal`.
@@ -145,7 +167,7 @@ impl Layout {
     }
 
     pub fn cluster_id(&self) -> [u8; 16] {
-        self.cluster_id
+        self.authority.cluster_id
     }
 
     /// A node's address for clients.
@@ -197,71 +219,74 @@ impl Layout {
         Ok(fs::write(self.config_path(id), text.replace(from, to))?)
     }
 
-    fn config(&self, id: u64) -> Result<String> {
-        let mut text = format!(
-            "[cluster]\nid = \"{}\"\nadmins = [\"admin\"]\n",
-            hex::encode(self.cluster_id)
-        );
-        let is_founder = NODES.contains(&id);
-        let own = if is_founder {
-            format!("id = {id}\n")
-        } else {
-            String::new()
-        };
-        for member in NODES.filter(|_| is_founder) {
-            let (api, peer) = (self.api(member), self.peer(member));
-            write!(
-                text,
-                "[[cluster.members]]\nid = {member}\nname = \"node{member}\"\napi = \"{api}\"\n\
-                 peer = \"{peer}\"\n"
-            )?;
+    /// Returns the configuration that `conclaved enrol` makes of the invitation of `founder`, with the changes for node `id`.
+    fn config(&self, id: u64, founder: u64) -> Result<Table> {
+        let mut enrol = Command::new(binary("conclaved")?);
+        enrol.args([
+            "enrol",
+            "--print=config",
+            "--config=config.toml",
+            "--pin-file",
+        ]);
+        enrol.args([
+            &self.token(id).pin_file,
+            &self.authority.invitation(founder),
+        ]);
+        let mut config: Table = output_of(&mut enrol)?.parse()?;
+        // Other tests share this machine, so a node may listen only at the addresses that it was given.
+        config.remove("metrics");
+        section(&mut config, "node").remove("bind");
+        for (name, changes) in self.changes(id).parse::<Table>()? {
+            section(&mut config, &name).extend(changes.try_into::<Table>()?);
         }
-        let (level, (every, keep)) = (self.options.log_level, self.options.snapshot);
-        let pki = self.dir.join("pki");
-        write!(
-            text,
-            "[node]\n{own}data_dir = \"data\"\n[log]\nlevel = \"{level}\"\n[web]\nlisten = \"{web}\"\n\
-             doors = [\"aws\", \"xks\", \"vault\", \"jwks\"]\n[tls]\n\
-             ca = \"{pki}/ca.pem\"\ncert = \"{pki}/node{id}.pem\"\nkey = \"{pki}/node{id}.key\"\n\
-             [raft]\nsnapshot_every_entries = {every}\nkeep_log_bytes = {keep}\n",
-            pki = pki.display(),
-            web = self.web(id),
-        )?;
-        if self.options.has_archive {
-            text += "[archive]\nplace = \"../archive\"\nkeep_personal_data_days = 0\n";
-        }
-        self.write_hsm(&mut text, id)?;
-        Ok(text)
+        Ok(config)
     }
 
-    fn write_hsm(&self, text: &mut String, id: u64) -> Result<()> {
+    /// The files in `pki` serve a node that is set up by hand. Otherwise, the authority's files count before them.
+    fn changes(&self, id: u64) -> String {
+        let (level, (every, keep)) = (self.options.log_level, self.options.snapshot);
         let import = match self.options.hsm {
-            HsmKind::Software => {
-                return text
-                    .write_str("[hsm]\nkind = \"software\"\n")
-                    .context("a string");
-            }
-            HsmKind::SoftHsm => "create-object",
-            HsmKind::SoftHsmUnwrapRsa => "unwrap-rsa",
+            HsmKind::Software => "",
+            HsmKind::SoftHsm => "hsm.import = 'create-object'",
+            HsmKind::SoftHsmUnwrapRsa => "hsm.import = 'unwrap-rsa'",
         };
-        let token = self.token(id);
-        write!(
-            text,
-            "[hsm]\nkind = \"pkcs11\"\nmodule = \"{}\"\ntoken = \"{}\"\npin_file = \"{}\"\n\
-             import = \"{import}\"\n",
-            token.module.display(),
-            token.label,
-            token.pin_file.display(),
-        )?;
-        Ok(())
+        let archive = if self.options.has_archive {
+            "archive = { place = '../archive', keep_personal_data_days = 0 }"
+        } else {
+            ""
+        };
+        format!(
+            "node.data_dir = 'data'
+            log = {{ format = 'text', level = '{level}' }}
+            web = {{ listen = '{web}', doors = ['aws', 'xks', 'vault', 'jwks'] }}
+            tls = {{ ca = '{pki}/ca.pem', cert = '{pki}/node{id}.pem', key = '{pki}/node{id}.key' }}
+            raft = {{ snapshot_every_entries = {every}, keep_log_bytes = {keep} }}
+            {import}
+            {archive}",
+            pki = self.dir.join("pki").display(),
+            web = self.web(id),
+        )
     }
+
+    fn save_config(&self, id: u64, config: &Table) -> Result<()> {
+        fs::create_dir_all(self.node_dir(id))?;
+        Ok(fs::write(self.config_path(id), config.to_string())?)
+    }
+}
+
+/// Returns a section of a configuration, which it adds if it is missing.
+fn section<'a>(config: &'a mut Table, name: &str) -> &'a mut Table {
+    let section = config.entry(name).or_insert(Value::Table(Table::new()));
+    section
+        .as_table_mut()
+        .expect("a configuration has only sections")
 }
 
 fn new_token(dir: &Path, id: u64) -> Result<Token> {
-    Token::create(&dir.join(format!("token{id}")), &format!("conclave-{id}"))
+    Token::create(&dir.join(format!("token{id}")), TOKEN_LABEL)
 }
 
-/// Ids begin at 1, places at 0.
-fn place(id: u64) -> usize {
+/// Ids begin at 1, indexes at 0.
+fn index(id: u64) -> usize {
     usize::try_from(id - 1).expect("a test cluster is small")
 }

@@ -3,6 +3,7 @@
 //! A test starts a [`Cluster`]: three nodes, each with its own process and HSM. [`Dev`] runs `conclaved dev`, which can also have regions.
 
 mod audit;
+mod authority;
 mod binaries;
 mod browser;
 mod canary;

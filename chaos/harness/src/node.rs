@@ -113,10 +113,20 @@ impl Node {
 
     /// Runs `conclaved format`, which prepares the data directory.
     pub async fn format(&self) -> Result<()> {
-        let exit = self.run_task("format").await?;
+        self.complete("format").await
+    }
+
+    /// Runs `conclaved enrol`, which checks the HSM, prepares the data directory, and asks for a certificate.
+    pub(crate) async fn enrol(&self) -> Result<()> {
+        let task = format!("enrol ../invitations/node{}.invitation", self.id);
+        self.complete(&task).await
+    }
+
+    async fn complete(&self, task: &str) -> Result<()> {
+        let exit = self.run_task(task).await?;
         match exit.code {
             Some(0) => Ok(()),
-            _ => bail!("conclaved format failed: {}", exit.log),
+            _ => bail!("conclaved {task} failed: {}", exit.log),
         }
     }
 

@@ -1,11 +1,12 @@
 //! Creates certificates for nodes and principals, and others that nodes must refuse.
 
-use anyhow::{Result, ensure};
+use super::authority::{Authority, output_of};
+use anyhow::Result;
 use conclave_core::ClusterId;
 use rcgen::{
-    BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, DnType,
-    ExtendedKeyUsagePurpose, IsCa, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams,
-    SanType, SerialNumber, date_time_ymd,
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType,
+    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose,
+    RevokedCertParams, SanType, SerialNumber, date_time_ymd,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -28,24 +29,41 @@ pub struct Credentials {
 pub struct Pki {
     dir: PathBuf,
     cluster: ClusterId,
-    ca: CertifiedIssuer<'static, KeyPair>,
+    ca: Issuer<'static, KeyPair>,
 }
 
 impl Pki {
+    /// Makes a new authority, which no planned cluster trusts.
     pub fn create(dir: &Path, cluster: [u8; 16]) -> Result<Self> {
-        fs::create_dir_all(dir)?;
         let mut params = validity(2099)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params
             .distinguished_name
             .push(DnType::CommonName, "Conclave test authority");
-        let ca = CertifiedIssuer::self_signed(params, KeyPair::generate()?)?;
-        fs::write(dir.join("ca.pem"), ca.pem())?;
+        let key = KeyPair::generate()?;
+        Self::open(
+            dir,
+            cluster,
+            &params.self_signed(&key)?.pem(),
+            &key.serialize_pem(),
+        )
+    }
+
+    /// Issues in the name of a planned cluster's authority.
+    pub(crate) fn of(dir: &Path, authority: &Authority) -> Result<Self> {
+        let (certificate, key) = authority.export()?;
+        Self::open(dir, authority.cluster_id, &certificate, &key)
+    }
+
+    fn open(dir: &Path, cluster: [u8; 16], certificate: &str, key: &str) -> Result<Self> {
+        fs::create_dir_all(dir)?;
+        fs::write(dir.join("ca.pem"), certificate)?;
+        fs::write(dir.join("ca.key"), key)?;
         Ok(Self {
             dir: dir.to_owned(),
             cluster: ClusterId(cluster),
-            ca,
+            ca: Issuer::from_ca_cert_pem(certificate, KeyPair::from_pem(key)?)?,
         })
     }
 
@@ -77,23 +95,12 @@ impl Pki {
 
     /// Issues the certificate that the request asks for, as `nodeID.pem`. Needs `openssl`.
     pub fn node_by_request(&self, id: u64, request: &str) -> Result<()> {
-        let [request_file, ca_key] = ["request.csr", "ca.key"].map(|name| self.dir.join(name));
-        fs::write(&request_file, request)?;
-        fs::write(&ca_key, self.ca.key().serialize_pem())?;
-        let made = Command::new("openssl")
-            .args(["x509", "-req", "-days", "365", "-copy_extensions", "copy"])
-            .arg("-in")
-            .arg(request_file)
-            .arg("-CA")
-            .arg(self.ca())
-            .arg("-CAkey")
-            .arg(ca_key)
-            .arg("-out")
-            .arg(self.dir.join(format!("node{id}.pem")))
-            .output()?;
-        let said = String::from_utf8_lossy(&made.stderr);
-        ensure!(made.status.success(), "openssl made no certificate: {said}");
-        Ok(())
+        fs::write(self.dir.join("request.csr"), request)?;
+        let line = format!(
+            "x509 -req -days 365 -copy_extensions copy -in request.csr -CA ca.pem -CAkey ca.key -out node{id}.pem"
+        );
+        let mut openssl = Command::new("openssl");
+        output_of(openssl.args(line.split(' ')).current_dir(&self.dir)).map(drop)
     }
 
     pub fn principal(&self, name: &str) -> Result<Credentials> {

@@ -176,7 +176,7 @@ async fn a_wrong_configuration_says_where() -> Result<()> {
     for (from, to, hint) in [
         ("[raft]", "[raft]\nspeed = 3", "speed"),
         ("admins = [\"admin\"]", "admins = []", "cluster.admins"),
-        ("[node]\nid = 1", "[node]\nid = 7", "node.id"),
+        ("\"data\"\nid = 1", "\"data\"\nid = 7", "node.id"),
         ("level = \"info\"", "level = \"=,\"", "log.level"),
     ] {
         cluster.layout().edit_config(1, from, to)?;

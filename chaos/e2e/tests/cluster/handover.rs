@@ -25,9 +25,11 @@ impl World {
         let mut cluster = Cluster::prepare(Options::default())?;
         if !crashes {
             for id in NODES {
-                cluster
-                    .layout()
-                    .edit_config(id, "import =", "residency = \"token\"\nimport =")?;
+                cluster.layout().edit_config(
+                    id,
+                    "residency = \"session\"",
+                    "residency = \"token\"",
+                )?;
             }
         }
         cluster.boot_all().await?;

@@ -25,7 +25,7 @@ async fn a_cluster_runs_without_key_files_of_nodes() -> Result<()> {
         cluster.layout().pki().node_by_request(id, &request)?;
         ensure!(cluster.node(id).run_task("check").await?.code == Some(0));
     }
-    cluster.boot_all().await?;
+    cluster.boot_by_hand().await?;
     cluster.found().await?;
 
     // Other nodes must connect to a sealed node, which has cleared its HSM, and to a node that was killed.

@@ -1,10 +1,13 @@
 """A node in its own process, for tests that need their own configuration, or kill single nodes."""
 
-from collections.abc import Sequence
+import json
+import re
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from .ports import free_address, listens
+from .ports import free_address, listens, split
 from .process import Process
+from .programs import run
 
 
 class Node:
@@ -20,12 +23,23 @@ class Node:
     def new_address(self) -> str:
         return free_address()
 
-    def configure(self, cluster_id: str, admin: str, members: Sequence["Node"], data_dir: str, sections: str) -> None:
-        """Writes the configuration. The members have the ids from 1 on. `sections` must have [tls] and [hsm]."""
-        text = f'[cluster]\nid = "{cluster_id}"\nadmins = ["{admin}"]\n'
-        for number, node in enumerate(members, 1):
-            text += f'[[cluster.members]]\nid = {number}\nname = "{node.name}"\napi = "{node.api}"\npeer = "{node.peer}"\n'
-        self.config.write_text(f'{text}[node]\nid = {members.index(self) + 1}\ndata_dir = "{data_dir}"\n{sections}')
+    @property
+    def place(self) -> str:
+        """For `--node` of `conclave cluster plan`."""
+        return f"{self.name}={self.api}:{split(self.peer)[1]}"
+
+    def configure(self, invitation: Path, changes: Mapping[str, str], more: str = "") -> None:
+        """Writes the configuration that `conclaved enrol` makes of the invitation, with other values for some of its settings.
+
+        `more` are lines for its end, which is in [hsm].
+        """
+        text = run(["conclaved", "enrol", "--config", self.config, "--print", "config", invitation]).stdout.decode()
+        # Another test may have this port.
+        lines = re.sub(r"(?m)^#.*\n\[metrics\]\n.*\n", "", text).splitlines()
+        names = [line.partition(" = ")[0] for line in lines]
+        for name, value in changes.items():
+            lines[names.index(name)] = f"{name} = {json.dumps(value)}"
+        self.config.write_text("\n".join([*lines, more, ""]))
 
     def start(self) -> Process:
         """Returns when the node listens."""
@@ -36,3 +50,17 @@ class Node:
         """Does nothing if the node does not run."""
         if hasattr(self, "process"):
             self.process.kill()
+
+
+def plan(folder: Path, nodes: Sequence[Node], options: str) -> str:
+    """Runs `conclave cluster plan`, and returns the cluster's id.
+
+    The folder then has `invitations`, and the authority as `ca.pem` and `ca.key`, so that a test can issue any certificate.
+    """
+    (folder / "passphrase").write_text("a passphrase for tests")
+    places = ",".join(node.place for node in nodes)
+    line = f"conclave cluster plan --node {places} --backup-to none --authority authority --passphrase-file passphrase --output json"
+    planned = json.loads(run(f"{line} {options}", folder=folder).stdout)
+    run("openssl pkey -in authority/authority-1.key -passin file:passphrase -out ca.key", folder=folder)
+    (folder / "ca.pem").write_bytes((folder / "authority/ca.pem").read_bytes())
+    return str(planned["cluster_id"])

@@ -51,16 +51,17 @@ impl Target {
         let mut cluster = Cluster::prepare(Options::default())?;
         let layout = cluster.layout();
         let bad = Bad::all(layout)?;
-        let crl = format!("crl = [\"{}\"]\n[raft]", layout.pki().crl().display());
+        let crl = format!("[tls]\ncrl = [\"{}\"]", layout.pki().crl().display());
         for id in NODES {
-            layout.edit_config(id, "[raft]", &crl)?;
+            layout.edit_config(id, "[tls]", &crl)?;
         }
         let console = console::configure(layout)?;
         let (kmip, metrics) = (
             ports::configure(layout, "kmip")?,
             ports::configure(layout, "metrics")?,
         );
-        cluster.boot_all().await?;
+        // The authority would bring its own revocation list.
+        cluster.boot_by_hand().await?;
         cluster.found().await?;
         cluster.create_key(GOOD_KEY).await?;
         cluster.grant("eve", "eve", "admin").await?;

@@ -60,7 +60,8 @@ impl Place {
         for (file, bytes) in files_below(data_dir)? {
             let file = file.strip_prefix(data_dir)?.to_owned();
             let kind = kind_of(&file);
-            if bytes > 0 && kind.contains(only) {
+            // The certificates are no part of the storage.
+            if bytes > 0 && kind.contains(only) && !file.starts_with("tls") {
                 kinds.entry(kind).or_default().push((file, bytes));
             }
         }
