@@ -141,7 +141,7 @@ fn visit(head: Parts, body: &[u8]) -> Visit {
             is_initialized: true,
             is_sealed: false,
             lacks_lease: false,
-            level: 3,
+            has_vault_formats: true,
         },
     }
 }
