@@ -11,6 +11,7 @@ pub(crate) mod lives_begin_durable;
 pub(crate) mod loans_come_to_an_end;
 pub(crate) mod logs_match;
 pub(crate) mod members_change_safely;
+pub(crate) mod needed_shares_are_kept;
 pub(crate) mod node_ids_are_kept;
 pub(crate) mod nodes_go_on;
 #[cfg(feature = "next-level")]

@@ -12,6 +12,8 @@ use std::time::Duration;
 
 /// The approximate length of a log entry.
 const ENTRY_BYTES: u64 = 400;
+/// A run with regions is so much longer: its people need this time for three ceremonies and two links, before any fault begins.
+const FOUNDING: Duration = Duration::from_secs(8);
 
 impl Plan {
     /// Regions need level 3, and links that are quick enough for short leases. An upgrade takes the nine machines in turn, those of home
@@ -20,10 +22,12 @@ impl Plan {
         let upgrades = if has_pair || self.upgrades.is_empty() || self.old_level < Level::THIRD {
             Vec::new()
         } else {
-            let seconds = [4, 5, 6, 12, 13, 14, 15, 16, 17, 0];
-            seconds.map(Duration::from_secs).into()
+            let times = [4, 5, 6, 12, 13, 14, 15, 16, 17]
+                .map(|seconds| FOUNDING + Duration::from_secs(seconds));
+            times.into_iter().chain([Duration::ZERO]).collect()
         };
         Self {
+            length: self.length + FOUNDING,
             founders: 0,
             upgrades,
             latency_max: self.latency_max.min(Duration::from_millis(10)),

@@ -134,12 +134,14 @@ impl Plan {
         self.seed % 7 >= 5
     }
 
-    /// Whether a node that is sealed for this reason must unseal itself. Custodians then leave it alone. After a handover, it may
-    /// need their new shares.
+    /// Whether a node that has lost its HSM must unseal itself. After a handover, it may need the custodians' new shares.
+    pub(crate) fn has_auto_unseal(&self) -> bool {
+        self.tokens_keep_keks() && !self.has_handovers
+    }
+
+    /// Whether a node that is sealed for this reason must unseal itself. Custodians then leave it alone.
     pub(crate) fn unseals_itself(&self, seal_reason: &str) -> bool {
-        self.tokens_keep_keks()
-            && !self.has_handovers
-            && seal_reason.starts_with("the HSM lost its KEKs")
+        self.has_auto_unseal() && seal_reason.starts_with("the HSM lost its KEKs")
     }
 
     /// Whether automatic rotations wait for a backup. Only seeds with a disaster take backups.

@@ -6,9 +6,10 @@
 use super::report::Report;
 use crate::faults::CLOCK_JUMP;
 use crate::faults::nemesis::Nemesis;
+use crate::invariants::needed_shares_are_kept::NeededShares;
 use crate::invariants::watch::Watch;
 use crate::invariants::{nodes_go_on, peers_speak_for_themselves, time_is_of_most_clocks};
-use crate::plan::{A_DAY, Disks, HEALING_WORK, Plan, Wish};
+use crate::plan::{A_DAY, HEALING_WORK, Plan, Wish};
 use crate::world::fast_forward::knows;
 use crate::world::hosts::{CLIENT_HOSTS, build, client_host, host, set_distance};
 use crate::world::machine::Machine;
@@ -36,12 +37,13 @@ pub(super) struct Run {
     pub(super) plan: Arc<Plan>,
     pub(super) shared: Shared,
     pub(super) watch: Watch,
+    pub(super) shares: NeededShares,
     pub(super) nemesis: Nemesis,
     pub(super) healing_since: Option<Duration>,
     pub(super) has_epilogue: bool,
     pub(super) operations: BTreeSet<String>,
     /// The last field, so that it is dropped last.
-    pub(super) scratch: Option<Scratch>,
+    pub(super) scratch: Scratch,
 }
 
 pub(super) fn simulate(wish: &Wish, trace: &Trace, freeze: fn(Duration)) -> Report {
@@ -78,11 +80,11 @@ pub(super) fn simulate(wish: &Wish, trace: &Trace, freeze: fn(Duration)) -> Repo
 
 impl Run {
     fn new(wish: &Wish, plan: &Arc<Plan>, trace: &Trace) -> Self {
-        let scratch = (plan.disks == Disks::RocksDb)
-            .then(|| Scratch::make().expect("a directory for the real disks"));
-        let shared = Shared::new(plan, trace, scratch.as_ref());
+        let scratch = Scratch::make().expect("a directory for the files of the run");
+        let shared = Shared::new(plan, trace, &scratch);
         Self {
             watch: Watch::new(&shared.machines, trace.clone()),
+            shares: NeededShares::default(),
             nemesis: Nemesis::new(wish, &shared),
             plan: Arc::clone(plan),
             shared,
@@ -153,6 +155,10 @@ impl Run {
         let members = self.watch.ledger.committed().members();
         if *self.shared.members.lock() != *members {
             self.shared.members.lock().clone_from(members);
+        }
+        if sim.elapsed().as_secs() > at.as_secs() {
+            self.shares
+                .check(self.watch.ledger.committed(), &self.shared.folders)?;
         }
         let recorded = self.watch.ledger.committed().time();
         let most = self.plan.skew_max.max(CLOCK_JUMP);

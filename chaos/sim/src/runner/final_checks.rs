@@ -20,10 +20,13 @@ use std::time::Duration;
 
 impl Run {
     pub(super) fn settle(&mut self, at: Duration) -> Vec<Violation> {
-        let mut secrets = self.shared.custody.secrets();
+        let kept = self
+            .shares
+            .check(self.watch.ledger.committed(), &self.shared.folders);
+        let mut secrets = self.shared.folders.secrets();
         secrets.push(("lent material", MATERIAL.to_vec()));
         let last = self.watch.look_last(at, &self.shared.machines, &secrets);
-        let mut violations: Vec<Violation> = last.err().into_iter().collect();
+        let mut violations: Vec<Violation> = last.err().into_iter().chain(kept.err()).collect();
         let members: Vec<_> = self.members().collect();
         let (entries, level) = (
             self.watch.ledger.count(),
@@ -89,10 +92,10 @@ impl Run {
     fn check_erased(&self) -> Vec<Violation> {
         let whole = self.members().filter(|machine| !machine.is_damaged());
         let erased = whole.filter_map(|machine| {
-            let beneath = self.scratch.as_ref().map(|it| it.node(machine.id));
+            let beneath = self.scratch.node(machine.id);
             let find = |blob: &[u8]| {
                 let modelled = machine.disk.find(blob);
-                modelled.or_else(|| scratch::find(beneath.as_ref()?, blob))
+                modelled.or_else(|| scratch::find(&beneath, blob))
             };
             let replica = machine.replica()?;
             let (node, ledger) = (machine.node_id().0, &self.watch.ledger);

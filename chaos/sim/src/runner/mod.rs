@@ -17,7 +17,7 @@ use std::time::Duration;
 /// Simulates a seed. `freeze` is called with the simulated time before each step. For runs that repeat to the byte, it
 /// must stop every clock of the process at that time.
 ///
-/// Panics if the seed runs on real disks and there is no room for them.
+/// Panics if there is no room for the files of the run.
 pub fn simulate(wish: &Wish, out: Option<Box<dyn Write + Send>>, freeze: fn(Duration)) -> Report {
     freeze(Duration::ZERO);
     let trace = Trace::new(out);

@@ -3,6 +3,7 @@
 
 use super::report::{Report, operations};
 use crate::faults::regions::Faults;
+use crate::invariants::needed_shares_are_kept::NeededShares;
 use crate::invariants::regions::{home_rises_last, pairs_have_one_home};
 use crate::invariants::{broken, nodes_go_on};
 use crate::plan::Wish;
@@ -10,6 +11,7 @@ use crate::workloads::regions::pair;
 use crate::world::hosts::{build, host};
 use crate::world::machine::Machine;
 use crate::world::regions::{CALLERS, World};
+use crate::world::scratch::Scratch;
 use crate::world::time::right_time;
 use crate::world::trace::Trace;
 use crate::{faults, workloads};
@@ -28,7 +30,8 @@ pub const WITH_REGIONS: &str = "run with regions";
 const LAST_WORDS: Duration = Duration::from_secs(2);
 
 pub(super) fn simulate(wish: &Wish, trace: &Trace, freeze: fn(Duration)) -> Report {
-    let world = Arc::new(World::draw(wish, &faults::pool(), trace.clone()));
+    let scratch = Scratch::make().expect("a directory for the files of the run");
+    let world = Arc::new(World::draw(wish, &faults::pool(), trace.clone(), &scratch));
     let mut sim = build(&world.plan);
     add_hosts(&world, &mut sim);
     let mut faults = Faults::new(&world, &sim);
@@ -85,7 +88,7 @@ fn run(
             notes.is_healed = notes.is_founded && at >= healing_from;
             match (notes.violation.take(), notes.is_done) {
                 (Some(violation), _) => return Err(violation),
-                (None, true) => return Ok(()),
+                (None, true) => return check_shares(world),
                 (None, false) => (notes.is_founded, notes.leap),
             }
         };
@@ -109,6 +112,15 @@ fn run(
         faults.step(world, sim, is_founded && at < healing_from);
         sim.step().map_err(nodes_go_on::host_failed)?;
     }
+}
+
+fn check_shares(world: &World) -> Result<(), Violation> {
+    for site in &world.sites {
+        if let Some(replica) = site.machines.iter().find_map(Machine::replica) {
+            replica.with_state(|state| NeededShares::default().check(state, &site.folders))?;
+        }
+    }
+    Ok(())
 }
 
 fn report(

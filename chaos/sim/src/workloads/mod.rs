@@ -2,7 +2,9 @@
 //! `async fn run(shared: Shared, rng: ChaCha8Rng)`, and a line in the list below. See docs/internals/extending-the-simulator.md.
 
 pub(crate) mod backups;
+mod commands;
 mod key_users;
+mod person;
 pub(crate) mod recovery;
 pub(crate) mod regions;
 

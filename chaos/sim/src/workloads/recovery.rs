@@ -1,6 +1,8 @@
 //! Restores a lost cluster on three new machines, and checks what has come back. The runner starts it after a disaster.
 
 use super::backups::pieces;
+use super::commands::naming;
+use super::person::{Employer, Person};
 use crate::invariants::traces_follow_the_specs::Restores;
 use crate::invariants::{restores_keep_what_ended, restores_keep_what_opened};
 use crate::world::hosts::{CLUSTER, api, host, peer};
@@ -194,11 +196,23 @@ impl Recovery {
             .await;
     }
 
+    /// The custodians take their shares from the safe: they may have discarded the set of an older backup.
+    async fn unseal(&mut self, set: &[u8]) {
+        let (employer, node) = (Employer::Cluster(&self.shared), &self.machines[2]);
+        for kept in self.shared.folders.in_safe(set) {
+            if node.is_unsealed() {
+                return;
+            }
+            let name = kept.opened.custodian.to_string();
+            let custodian =
+                Person::new(employer, &name, self.machines.to_vec(), self.rng.next_u64());
+            custodian.unseal(&naming(kept), &[node.node_id().0]).await;
+        }
+    }
+
     /// Unseals a node that has joined, and tries old messages there. `None` if a fault came in between.
     async fn decrypt(&mut self, set: &[u8]) -> Result<Option<()>> {
-        for share in self.shared.custody.shares_of(set) {
-            drop(self.client(&share.custodian, 2).submit_share(share).await);
-        }
+        self.unseal(set).await;
         let messages: Vec<_> = self.shared.recorder.look(|it| {
             it.messages
                 .choose_multiple(&mut self.rng, 12)

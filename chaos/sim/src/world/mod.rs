@@ -4,6 +4,7 @@
 mod config;
 pub(crate) mod custody;
 pub(crate) mod fast_forward;
+pub(crate) mod folders;
 pub(crate) mod forgeries;
 pub(crate) mod hosts;
 pub(crate) mod links;

@@ -5,7 +5,7 @@
 use super::wires::{Wire, Wires};
 use async_trait::async_trait;
 use conclave_core::regions::Trust;
-use conclave_core::{Authentication, ClusterId, NodeId, PrincipalName};
+use conclave_core::{Authentication, ClusterId, NodeId, PrincipalName, sha256};
 use conclave_env::{Audience, Expect, Incoming, Io, Network, Remote, RemoteIdentity};
 use conclave_tls::subject_of;
 use futures::StreamExt as _;
@@ -53,7 +53,12 @@ impl SimNetwork {
         let stream = self.wires.connect(address).await?;
         let mut wire = self.wires.wrap(stream, Some(address));
         say(&mut wire, self).await?;
-        let owner = hear(&mut wire, address.to_owned()).await?;
+        let mut owner = hear(&mut wire, address.to_owned()).await?;
+        if let RemoteIdentity::Principal(_) = self.identity {
+            // Each node has a key of its own, which custodians pin.
+            let key = sha256(owner.identity.to_string().as_bytes());
+            owner.authentication = Some(Authentication::Certificate(key));
+        }
         let admitted = wire.read_u8().await? == 1;
         if !admitted || !expect.accepts(&owner.identity) {
             return Err(ErrorKind::PermissionDenied.into());

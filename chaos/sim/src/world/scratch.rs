@@ -1,4 +1,4 @@
-//! A temporary directory for runs whose disks are real.
+//! A temporary directory for the files of a run's people, and for its disks if they are real.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -31,6 +31,11 @@ impl Scratch {
         let dir = parent.join(format!("{PREFIX}{:010}", std::process::id()));
         fs::create_dir(&dir)?;
         Ok(Self(dir))
+    }
+
+    /// Returns the directory for the people of one cluster.
+    pub(crate) fn people(&self, cluster: &str) -> PathBuf {
+        self.0.join(format!("people-{cluster}"))
     }
 
     pub(crate) fn node(&self, id: u64) -> PathBuf {

@@ -2,6 +2,7 @@
 
 use super::custody::Custody;
 use super::fast_forward::FastForward;
+use super::folders::Folders;
 use super::forgeries::Forgeries;
 use super::hosts::{api, host};
 use super::machine::Machine;
@@ -9,7 +10,7 @@ use super::network::SimNetwork;
 use super::scratch::Scratch;
 use super::trace::Trace;
 use super::wires::Wires;
-use crate::plan::Plan;
+use crate::plan::{Disks, Plan};
 use conclave_checker::history::Recorder;
 use conclave_client::v1::BackupPiece;
 use conclave_client::{Client, ClientConfig};
@@ -35,6 +36,7 @@ pub(crate) struct Shared {
     pub(crate) wires: Wires,
     pub(crate) trace: Trace,
     pub(crate) custody: Custody,
+    pub(crate) folders: Folders,
     pub(crate) recorder: Recorder,
     /// Set when custodians have unsealed a node and the usual roles are granted. Then clients begin.
     pub(crate) is_founded: Arc<AtomicBool>,
@@ -58,8 +60,9 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// With `scratch`, the disks run RocksDB there.
-    pub(crate) fn new(plan: &Arc<Plan>, trace: &Trace, scratch: Option<&Scratch>) -> Self {
+    pub(crate) fn new(plan: &Arc<Plan>, trace: &Trace, scratch: &Scratch) -> Self {
+        let folders = Folders::new(scratch.people("cluster"));
+        let scratch = (plan.disks == Disks::RocksDb).then_some(scratch);
         // RocksDB gives its databases random names, which are in the files of a checkpoint.
         let wires = Wires::new(plan, scratch.is_none());
         let machines = (1..=plan.nodes).map(|id| Machine::new(plan, id, &wires, scratch));
@@ -70,6 +73,7 @@ impl Shared {
             wires,
             trace: trace.clone(),
             custody: Custody::default(),
+            folders,
             recorder: Recorder::told_to(Arc::new(move |at, text| calls.line(at, text))),
             is_founded: Arc::default(),
             is_over: Arc::default(),
@@ -134,7 +138,7 @@ impl Shared {
         self.connect(principal, vec![api(node)], entropy, deadline)
     }
 
-    fn connect(
+    pub(crate) fn connect(
         &self,
         principal: &str,
         endpoints: Vec<String>,

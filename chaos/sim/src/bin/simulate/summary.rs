@@ -9,7 +9,7 @@ const LINE_EVERY: Duration = Duration::from_secs(20);
 /// A run of at least this many seeds must reach every kind of fault and every rare state.
 const ENOUGH_SEEDS: u64 = 60;
 /// Rare states that a run of `ENOUGH_SEEDS` must reach.
-const RARE: [&str; 73] = [
+const RARE: [&str; 79] = [
     "leader change during a batch",
     "retry verdict",
     "snapshot installed",
@@ -25,6 +25,12 @@ const RARE: [&str; 73] = [
     "share submitted twice",
     "forged share",
     "sealed on request",
+    "custody ceremony",
+    "custody init",
+    "custody attend",
+    "custody approve",
+    "custody accept",
+    "command quit halfway",
     "call refused",
     "call MarkKeyCompromised",
     "call DisableKey",

@@ -1,6 +1,6 @@
 //! The admin who changes the shared keyrings. In a pair, the admin calls the site that is home, and sometimes the standby.
 
-use super::founding::{Cluster, note_failure};
+use super::cluster::{Cluster, note_failure};
 use crate::world::regions::{HOME, STANDBY, World};
 use conclave_client::{Client, ClientError};
 use std::time::Duration;

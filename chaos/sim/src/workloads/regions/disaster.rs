@@ -2,7 +2,9 @@
 //! follow docs/operate/a-lost-home.md.
 
 use super::admin::Admin;
-use super::founding::{Cluster, follow, unseal, until_done};
+use super::ceremony::unseal;
+use super::cluster::{Cluster, until_done};
+use super::founding::follow;
 use super::keys::encrypt;
 use super::parting::{Decision, forget, leave, link_again, take_over};
 use super::votes::require_signatures;
@@ -21,7 +23,6 @@ use conclave_checker::requests;
 use conclave_client::v1;
 use conclave_core::AuditSequence;
 use conclave_core::members::Member;
-use conclave_crypto::ShareFile;
 use conclave_env::Clock as _;
 use conclave_mem::MemEntropy;
 use conclave_server::restore::{Origin, Restore};
@@ -52,12 +53,10 @@ pub(super) struct Disaster<'a> {
     /// The site that is lost.
     site: usize,
     backup: Vec<v1::BackupPiece>,
-    /// The custodians' shares, by site.
-    shares: Vec<Vec<ShareFile>>,
 }
 
 impl<'a> Disaster<'a> {
-    pub(super) async fn prepare(world: &'a World, shares: Vec<Vec<ShareFile>>) -> Self {
+    pub(super) async fn prepare(world: &'a World) -> Self {
         let mut rng = rng(world.plan.seed, Stream::Backups);
         let (ending, site) = match rng.random_range(0..8) {
             0 => (
@@ -78,7 +77,6 @@ impl<'a> Disaster<'a> {
                     ending,
                     site,
                     backup,
-                    shares,
                 };
             }
             sleep(PAUSE).await;
@@ -104,7 +102,7 @@ impl<'a> Disaster<'a> {
     async fn recover(&self, destroyed: &[Vec<u8>]) -> Result<()> {
         let world = self.world;
         for site in 0..world.sites.len() {
-            require_signatures(world, &Cluster::of(world, site, &self.shares)).await;
+            require_signatures(world, &Cluster::of(world, site)).await;
         }
         if self.site == HOME {
             self.add_late_keys().await;
@@ -161,7 +159,7 @@ impl<'a> Disaster<'a> {
 
     /// The lost site runs on the spare machine.
     fn cluster(&self, site: usize) -> Cluster<'_> {
-        let usual = Cluster::of(self.world, site, &self.shares);
+        let usual = Cluster::of(self.world, site);
         let machines = slice::from_ref(&self.world.spare);
         if site == self.site {
             Cluster { machines, ..usual }
@@ -275,7 +273,7 @@ impl<'a> Disaster<'a> {
             .await?;
         spare.join(&world.plan, &place.to_text());
         spare.let_be_alone();
-        unseal(world, slice::from_ref(spare), &self.shares[self.site]).await;
+        unseal(world, &self.cluster(self.site)).await;
         let log = spare
             .replica()
             .context("it runs")?

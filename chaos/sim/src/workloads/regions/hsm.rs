@@ -1,12 +1,15 @@
 //! The custodians of two sites bring home's HSM KEK into the HSMs of a region.
 
-use super::founding::{Cluster, until_done};
+use super::cluster::{Cluster, until_done};
 use crate::world::machine::Machine;
 use crate::world::regions::World;
-use conclave_checker::shares::submission;
+use conclave_admin::Context;
+use conclave_admin::custody::hsm_keks;
+use conclave_admin::custody::sender::SendOptions;
 use conclave_client::v1;
 use conclave_core::Fingerprint;
 use conclave_core::custody::HsmKekStep;
+use std::cell::Cell;
 use std::slice;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -17,14 +20,12 @@ const PAUSE: Duration = Duration::from_millis(200);
 pub(super) async fn give_kek(world: &World, home: &Cluster<'_>, region: &Cluster<'_>) {
     let giver = &home.machines[0];
     let receiver = other_site(world, giver, region, |_| true).await;
-    decide(world, home, giver, HsmKekStep::Give(receiver)).await;
+    decide(world, home, HsmKekStep::Give(receiver)).await;
     let sender = other_site(world, &region.machines[0], home, |it| it.waits).await;
-    for taker in region.machines {
-        decide(world, region, taker, HsmKekStep::Take(sender)).await;
-    }
+    decide(world, region, HsmKekStep::Take(sender)).await;
     other_site(world, giver, region, |it| it.has_taken).await;
     // It must do no harm to a node that lacks nothing.
-    decide(world, home, giver, HsmKekStep::Load).await;
+    decide(world, home, HsmKekStep::Load).await;
 }
 
 /// Waits until a node shows the other site in this state, and returns the site's fingerprint.
@@ -46,13 +47,19 @@ async fn other_site(
     }
 }
 
-async fn decide(world: &World, site: &Cluster<'_>, node: &Machine, step: HsmKekStep) {
-    for file in site.shares {
-        let custodian = world.client(file.custodian.as_str(), slice::from_ref(node), false);
-        let request = v1::SubmitShareRequest {
-            handover_digest: step.digest((file.cluster, file.set.set_id)).to_vec(),
-            ..submission(file)
-        };
-        until_done(world, || custodian.submit_share(request.clone())).await;
-    }
+async fn decide(world: &World, site: &Cluster<'_>, step: HsmKekStep) {
+    let is_done = Cell::new(false);
+    let deciding = site.convene(
+        world,
+        async || is_done.get(),
+        async |custodian| {
+            let submit = async |context: Context<'_>| {
+                hsm_keks::submit(context, &SendOptions::default(), step).await
+            };
+            if custodian.run("region hsm", submit).await == Some(0) {
+                is_done.set(true);
+            }
+        },
+    );
+    deciding.await;
 }

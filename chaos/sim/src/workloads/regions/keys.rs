@@ -1,7 +1,7 @@
 //! Creates, rotates, imports and uses the keys of a run with regions.
 
 use super::admin::Admin;
-use super::founding::until_done;
+use super::cluster::until_done;
 use crate::world::orders::Order;
 use crate::world::orders::import::Import;
 use crate::world::regions::World;

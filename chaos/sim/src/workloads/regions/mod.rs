@@ -1,6 +1,8 @@
 //! What callers and the admin do in a run with regions, and what callers must never see.
 
 mod admin;
+mod ceremony;
+mod cluster;
 mod disaster;
 mod founding;
 mod hsm;
@@ -23,10 +25,10 @@ use crate::world::regions::keys::{
 use crate::world::regions::{HOME, STANDBY, World};
 use crate::world::time::elapsed;
 use admin::Admin;
+use cluster::until_done;
 use conclave_client::{Client, ClientError, v1};
-use conclave_crypto::ShareFile;
 use disaster::Disaster;
-use founding::{found, share, until_done};
+use founding::{found, share};
 use futures::future::{join, join_all, join3, join5};
 use keys::encrypt;
 use opening::is_passing;
@@ -54,19 +56,19 @@ enum Right {
 type Taken = Cell<Option<u64>>;
 
 pub(crate) async fn run(world: &World) {
-    let shares = Box::pin(found(world)).await;
+    Box::pin(found(world)).await;
     if world.has_pair {
-        Box::pin(run_with_pair(world, &shares)).await;
+        Box::pin(run_with_pair(world)).await;
     } else {
-        Box::pin(run_with_disaster(world, shares)).await;
+        Box::pin(run_with_disaster(world)).await;
     }
     world.notes.lock().is_done = true;
 }
 
-async fn run_with_disaster(world: &World, shares: Vec<Vec<ShareFile>>) {
+async fn run_with_disaster(world: &World) {
     let preparation = async {
         levels::raise(world).await;
-        Disaster::prepare(world, shares).await
+        Disaster::prepare(world).await
     };
     let (disaster, ()) = join(preparation, Box::pin(work(world))).await;
     if let Some(blobs) = judge(world).await {
@@ -74,11 +76,11 @@ async fn run_with_disaster(world: &World, shares: Vec<Vec<ShareFile>>) {
     }
 }
 
-async fn run_with_pair(world: &World, shares: &[Vec<ShareFile>]) {
+async fn run_with_pair(world: &World) {
     let ledger = Ledger::draw(world.plan.seed);
     world.trace.line(elapsed(), &format!("pair: {ledger:?}"));
-    Box::pin(ledger.share(world, shares)).await;
-    let switchovers = Box::pin(pair::switch_often(world, shares));
+    Box::pin(ledger.share(world)).await;
+    let switchovers = Box::pin(pair::switch_often(world));
     join3(
         switchovers,
         Box::pin(ledger.write(world)),
@@ -86,7 +88,7 @@ async fn run_with_pair(world: &World, shares: &[Vec<ShareFile>]) {
     )
     .await;
     if judge(world).await.is_some() {
-        Box::pin(takeover::end(world, shares)).await;
+        Box::pin(takeover::end(world)).await;
     }
 }
 

@@ -1,6 +1,6 @@
 //! An id names one key, also at a node that lags while the key's name goes to another key.
 
-use super::founding::until_done;
+use super::cluster::until_done;
 use crate::world::regions::{HOME, World};
 use conclave_checker::requests;
 use conclave_client::{Client, v1};

@@ -1,12 +1,16 @@
 //! Home and one region form a pair, and exchange their roles at random moments (docs/operate/switchover.md).
 
-use super::founding::{Cluster, note_failure, until_done};
+use super::cluster::{CUSTODIANS, Cluster};
+use super::votes::vote_or_attend;
 use crate::plan::{Stream, rng};
 use crate::world::hosts::web;
 use crate::world::regions::{HOME, STANDBY, World, other};
 use crate::world::time::elapsed;
+use conclave_admin::Context;
+use conclave_admin::custody::sender::SendOptions;
+use conclave_admin::regions::{pair as procedures, parse_fingerprint};
 use conclave_client::v1;
-use conclave_crypto::ShareFile;
+use futures::future::{join, join_all};
 use rand::Rng as _;
 use std::slice;
 use std::time::Duration;
@@ -16,8 +20,8 @@ const PAUSE: Duration = Duration::from_millis(500);
 const SWITCHOVERS_APART_MS: std::ops::RangeInclusive<u64> = 0..=3_000;
 
 /// Forms the pair, and switches over until the faults end. In the end, the first home is home again.
-pub(super) async fn switch_often(world: &World, shares: &[Vec<ShareFile>]) {
-    form(world, shares).await;
+pub(super) async fn switch_often(world: &World) {
+    form(world).await;
     let mut rng = rng(world.plan.seed, Stream::Switchovers);
     while !world.is_healed() {
         let rest_ms = rng.random_range(SWITCHOVERS_APART_MS);
@@ -29,24 +33,32 @@ pub(super) async fn switch_often(world: &World, shares: &[Vec<ShareFile>]) {
 }
 
 /// The second site proposes the pair: as a region, or after it has taken over.
-pub(super) async fn form(world: &World, shares: &[Vec<ShareFile>]) {
-    let sites = [HOME, STANDBY].map(|it| Cluster::of(world, it, shares));
-    let admin = sites[STANDBY].client(world, "admin");
+pub(super) async fn form(world: &World) {
+    let sites = [HOME, STANDBY].map(|it| Cluster::of(world, it));
     let machines = sites[STANDBY].machines.iter();
     let request = v1::ProposePairRequest {
-        request_id: admin.request_id().into(),
+        request_id: Vec::new(),
         web_addresses: machines.map(|it| web(it.id)).collect(),
         other_name: world.sites[HOME].name.to_owned(),
     };
-    until_done(world, || admin.propose_pair(request.clone())).await;
+    let propose = async |context: Context<'_>| procedures::propose(context, request.clone()).await;
+    sites[STANDBY]
+        .administer(world, "region pair", propose)
+        .await;
     loop {
         let pairs = status(world).await;
         if pairs.iter().all(is_paired) {
             return world.trace.line(elapsed(), "the sites are a pair");
         }
-        for (site, other) in [(HOME, STANDBY), (STANDBY, HOME)] {
-            approve(world, &sites[site], &pairs[site], &pairs[other].fingerprint).await;
-        }
+        let approve = |site: usize| {
+            approve(
+                world,
+                &sites[site],
+                &pairs[site],
+                &pairs[other(site)].fingerprint,
+            )
+        };
+        join(approve(HOME), approve(STANDBY)).await;
         sleep(PAUSE).await;
     }
 }
@@ -92,10 +104,12 @@ pub(crate) async fn trace_status(world: &World) {
 }
 
 async fn status(world: &World) -> [v1::Pair; 2] {
-    let of = async |site: usize| {
-        let admin = world.client("admin", &world.sites[site].machines, false);
-        let all = until_done(world, || admin.get_regions(v1::GetRegionsRequest {})).await;
-        all.pair.unwrap_or_default()
+    let of = async |site| {
+        Cluster::of(world, site)
+            .links(world)
+            .await
+            .pair
+            .unwrap_or_default()
     };
     [of(HOME).await, of(STANDBY).await]
 }
@@ -104,21 +118,24 @@ fn is_paired(pair: &v1::Pair) -> bool {
     pair.state() == v1::PairState::Paired
 }
 
-/// Each custodian votes once, if the site waits for votes. A vote whose answer is lost may have ended the proposal.
+/// Each custodian tries once to vote, if the site waits for votes. A vote whose answer is lost may have ended the proposal.
 async fn approve(world: &World, site: &Cluster<'_>, pair: &v1::Pair, fingerprint: &str) {
-    if pair.approvals_missing == 0 || pair.decision.is_empty() || fingerprint.is_empty() {
+    let Ok(other) = parse_fingerprint(fingerprint) else {
+        return;
+    };
+    if pair.approvals_missing == 0 || pair.decision.is_empty() {
         return;
     }
-    for file in site.shares {
-        let request = v1::ApprovePairRequest {
-            fingerprint: fingerprint.to_owned(),
-            set_id: file.set.set_id.as_bytes().to_vec(),
-            vote: site.vote(world, file, &pair.decision).await,
-            ..Default::default()
-        };
-        let custodian = site.client(world, file.custodian.as_str());
-        if let Err(error) = custodian.approve_pair(request).await {
-            note_failure(world, &error);
-        }
-    }
+    let vote = async |context: Context<'_>| {
+        procedures::approve(context, other, &SendOptions::default(), false).await
+    };
+    let each = |name| {
+        Box::pin(vote_or_attend(
+            site.person(world, name),
+            "region approve-pair",
+            fingerprint,
+            &vote,
+        ))
+    };
+    join_all(CUSTODIANS.map(each)).await;
 }

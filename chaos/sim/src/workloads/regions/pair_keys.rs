@@ -2,7 +2,7 @@
 //! request can undo one.
 
 use super::admin::Admin;
-use super::founding::{Cluster, until_done};
+use super::cluster::{Cluster, until_done};
 use super::hsm;
 use super::keys::encrypt;
 use crate::plan::{Stream, rng};
@@ -11,7 +11,6 @@ use crate::world::regions::{HOME, STANDBY, World, other};
 use conclave_checker::requests;
 use conclave_client::v1;
 use conclave_core::KeyName;
-use conclave_crypto::ShareFile;
 use rand::Rng as _;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -37,8 +36,8 @@ impl Ledger {
         }
     }
 
-    pub(super) async fn share(self, world: &World, shares: &[Vec<ShareFile>]) {
-        let [home, standby] = [HOME, STANDBY].map(|it| Cluster::of(world, it, shares));
+    pub(super) async fn share(self, world: &World) {
+        let [home, standby] = [HOME, STANDBY].map(|it| Cluster::of(world, it));
         if self.has_hsm_keys {
             hsm::give_kek(world, &home, &standby).await;
         }

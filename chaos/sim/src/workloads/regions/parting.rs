@@ -1,9 +1,15 @@
-//! The procedures that end or renew a link, as docs/operate/a-lost-home.md has them.
+//! Ends or renews a link, as docs/operate/a-lost-home.md has it.
 
-use super::founding::{Cluster, link, share_all, until_done};
+use super::cluster::{Cluster, until_done};
+use super::founding::{link, share_all};
+use super::votes::vote_or_attend;
 use crate::world::regions::World;
+use conclave_admin::Context;
+use conclave_admin::custody::sender::SendOptions;
+use conclave_admin::regions::{self, Tally};
 use conclave_client::v1;
-use conclave_core::{Fingerprint, regions};
+use conclave_core::{ClusterId, Fingerprint};
+use std::cell::Cell;
 
 /// What a region does with the keys that it has kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,26 +21,31 @@ pub(super) enum Decision {
 }
 
 pub(super) async fn take_over(world: &World, region: &Cluster<'_>) {
-    for file in region.shares {
-        let request = v1::TakeOverRequest {
-            set_id: file.set.set_id.as_bytes().to_vec(),
-            proof: file.share.proof().to_vec(),
-            vote: region
-                .vote_on(world, file, &regions::Decision::TakeOver)
-                .await,
-            ..Default::default()
-        };
-        let custodian = region.client(world, file.custodian.as_str());
-        until_done(world, || custodian.take_over(request.clone())).await;
-    }
+    let has_taken_over = async || {
+        region
+            .links(world)
+            .await
+            .home
+            .is_none_or(|home| home.taken_over)
+    };
+    let vote =
+        async |context: Context<'_>| regions::take_over(context, &SendOptions::default()).await;
+    let voting = region.convene(world, has_taken_over, async |custodian| {
+        vote_or_attend(custodian, "region take-over", "", &vote).await;
+    });
+    voting.await;
 }
 
 pub(super) async fn leave(world: &World, region: &Cluster<'_>) {
-    let admin = region.client(world, "admin");
-    let request = v1::LeaveHomeRequest {
-        request_id: admin.request_id().into(),
-    };
-    until_done(world, || admin.leave_home(request.clone())).await;
+    while let Some(home) = region.links(world).await.home {
+        let id = ClusterId::from_slice(&home.cluster_id).expect("a node wrote it");
+        let admin = region.person(world, "admin");
+        admin
+            .run("region leave", async |context| {
+                regions::leave(context, id).await
+            })
+            .await;
+    }
 }
 
 /// Takes the region off home's list, without its help.
@@ -70,45 +81,37 @@ pub(super) async fn link_again(
 }
 
 async fn hand_back(world: &World, region: &Cluster<'_>, home: &Cluster<'_>) {
-    let admin = home.client(world, "admin");
-    let all = until_done(world, || admin.get_regions(v1::GetRegionsRequest {}))
-        .await
-        .regions;
-    let link = all
-        .into_iter()
-        .find(|it| it.name == world.sites[region.site].name);
+    let mut links = home.links(world).await.regions.into_iter();
+    let link = links.find(|link| link.name == world.sites[region.site].name);
     // If the region has erased its keys already, the check after the run says so.
-    let Some(fingerprint) = link
-        .map(|it| it.hand_back_fingerprint)
-        .filter(|it| !it.is_empty())
+    let Some(receiver) = link.and_then(|link| Fingerprint::from_slice(&link.hand_back_fingerprint))
     else {
         return;
     };
-    for file in region.shares {
-        let receiver = Fingerprint::from_slice(&fingerprint).unwrap_or_default();
-        let request = v1::HandBackRequest {
-            fingerprint: fingerprint.clone(),
-            set_id: file.set.set_id.as_bytes().to_vec(),
-            vote: region
-                .vote_on(world, file, &regions::Decision::HandBack(receiver))
-                .await,
-            ..Default::default()
-        };
-        let custodian = region.client(world, file.custodian.as_str());
-        until_done(world, || custodian.hand_back(request.clone())).await;
-    }
+    let vote = async |context: Context<'_>| {
+        regions::hand_back(context, receiver, &SendOptions::default()).await
+    };
+    let is_done = Cell::new(false);
+    let voting = region.convene(
+        world,
+        async || is_done.get(),
+        async |custodian| {
+            let tally =
+                vote_or_attend(custodian, "region hand-back", &receiver.to_string(), &vote).await;
+            is_done.set(is_done.get() || tally == Some(Tally::Done));
+        },
+    );
+    voting.await;
 }
 
 async fn erase(world: &World, region: &Cluster<'_>, home: &Cluster<'_>) {
-    for file in region.shares {
-        let decision = regions::Decision::Erase(world.sites[home.site].cluster);
-        let request = v1::EraseKeptKeysRequest {
-            cluster_id: home.id(world),
-            set_id: file.set.set_id.as_bytes().to_vec(),
-            vote: region.vote_on(world, file, &decision).await,
-            ..Default::default()
+    let id = world.sites[home.site].cluster;
+    let has_left = async || region.links(world).await.home.is_none();
+    let voting = region.convene(world, has_left, async |custodian| {
+        let vote = async |context: Context<'_>| {
+            regions::erase(context, id, &SendOptions::default(), false).await
         };
-        let custodian = region.client(world, file.custodian.as_str());
-        until_done(world, || custodian.erase_kept_keys(request.clone())).await;
-    }
+        custodian.run("region leave --erase", vote).await;
+    });
+    voting.await;
 }

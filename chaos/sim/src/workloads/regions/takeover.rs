@@ -2,7 +2,7 @@
 //! operators follow docs/operate/a-lost-home.md.
 
 use super::admin::Admin;
-use super::founding::{Cluster, note_failure, until_done};
+use super::cluster::{Cluster, note_failure, until_done};
 use super::keys::encrypt;
 use super::parting::{link_again, take_over};
 use super::{keys, opening, pair};
@@ -13,7 +13,6 @@ use crate::world::regions::{Cut, HOME, STANDBY, World};
 use crate::world::time::elapsed;
 use conclave_checker::requests;
 use conclave_client::{ClientError, v1};
-use conclave_crypto::ShareFile;
 use rand::Rng as _;
 use std::slice;
 use std::time::Duration;
@@ -35,7 +34,7 @@ enum Ending {
     SwitchoverBreaksOff,
 }
 
-pub(super) async fn end(world: &World, shares: &[Vec<ShareFile>]) {
+pub(super) async fn end(world: &World) {
     let ending = match rng(world.plan.seed, Stream::Disaster).random_range(0..4) {
         0 => Ending::PairStays,
         1 => Ending::SwitchoverBreaksOff,
@@ -47,7 +46,7 @@ pub(super) async fn end(world: &World, shares: &[Vec<ShareFile>]) {
         Ending::PairStays => {}
         Ending::StandbyTakesOver => {
             world.notes.lock().cut = Cut::Now;
-            add_late_keys(world, shares).await;
+            add_late_keys(world).await;
         }
         Ending::SwitchoverBreaksOff => {
             world.notes.lock().cut = Cut::AtStepDown;
@@ -58,7 +57,7 @@ pub(super) async fn end(world: &World, shares: &[Vec<ShareFile>]) {
         }
     }
     if world.notes.lock().cut == Cut::Now && world.home() == HOME {
-        Box::pin(take_over_and_pair(world, shares)).await;
+        Box::pin(take_over_and_pair(world)).await;
     }
     world.notes.lock().cut = Cut::None;
     pair::settle(world, HOME).await;
@@ -74,8 +73,8 @@ pub(super) async fn end(world: &World, shares: &[Vec<ShareFile>]) {
 }
 
 /// A key and a version that only the old home has.
-async fn add_late_keys(world: &World, shares: &[Vec<ShareFile>]) {
-    let home = Cluster::of(world, HOME, shares);
+async fn add_late_keys(world: &World) {
+    let home = Cluster::of(world, HOME);
     let app = home.client(world, "app");
     let versions = || world.notes.lock().ciphertexts.len();
     until_done(world, || encrypt(world, &app, HOME, ROTATED)).await;
@@ -90,8 +89,8 @@ async fn add_late_keys(world: &World, shares: &[Vec<ShareFile>]) {
     until_done(world, || encrypt(world, &app, HOME, LATE)).await;
 }
 
-async fn take_over_and_pair(world: &World, shares: &[Vec<ShareFile>]) {
-    let [heir, third] = [STANDBY, THIRD].map(|it| Cluster::of(world, it, shares));
+async fn take_over_and_pair(world: &World) {
+    let [heir, third] = [STANDBY, THIRD].map(|it| Cluster::of(world, it));
     world.roles.lock().may_have_two_homes = true;
     take_over(world, &heir).await;
     let admin = heir.client(world, "admin");
@@ -104,7 +103,7 @@ async fn take_over_and_pair(world: &World, shares: &[Vec<ShareFile>]) {
     check_fence(world).await;
     world.roles.lock().may_have_two_homes = false;
 
-    pair::form(world, shares).await;
+    pair::form(world).await;
     let app = world.caller("app", HOME);
     until_done(world, || encrypt(world, &app, HOME, ROTATED)).await;
     opening::check(world, "at the new home", &[heir.client(world, "app")]).await;

@@ -3,9 +3,11 @@
 pub(crate) mod keys;
 pub(crate) mod roles;
 
+use super::folders::Folders;
 use super::hosts::api;
 use super::machine::Machine;
 use super::network::SimNetwork;
+use super::scratch::Scratch;
 use super::trace::Trace;
 use super::wires::Wires;
 use crate::plan::{HEALING, Plan, Stream, Wish, rng};
@@ -36,6 +38,7 @@ pub(crate) struct Site {
     pub(crate) name: &'static str,
     pub(crate) cluster: ClusterId,
     pub(crate) machines: Vec<Machine>,
+    pub(crate) folders: Folders,
 }
 
 /// What the callers and the run share.
@@ -75,6 +78,8 @@ pub(crate) struct Notes {
     /// The highest level that a node of each site has had.
     pub(crate) levels: [Level; 3],
     pub(crate) clients: u64,
+    /// How often somebody has sat down at a terminal.
+    pub(crate) sittings: u64,
     pub(crate) calls: u64,
     /// The request ids of the uses that have succeeded, with their sites.
     pub(crate) uses: Vec<(usize, [u8; 16])>,
@@ -85,7 +90,12 @@ pub(crate) struct Notes {
 }
 
 impl World {
-    pub(crate) fn draw(wish: &Wish, pool: &[&'static str], trace: Trace) -> Self {
+    pub(crate) fn draw(
+        wish: &Wish,
+        pool: &[&'static str],
+        trace: Trace,
+        scratch: &Scratch,
+    ) -> Self {
         let has_pair = wish.has_pair();
         let plan = Plan::draw(wish, pool).for_regions(has_pair);
         // No seed decides the randomness of ML-KEM.
@@ -99,6 +109,7 @@ impl World {
                 name,
                 cluster,
                 machines,
+                folders: Folders::new(scratch.people(name)),
             }
         };
         let sites: Vec<_> = ["home", "eu", "us"]
