@@ -6,6 +6,7 @@ use crate::world::regions::World;
 use conclave_admin::Context;
 use conclave_admin::custody::hsm_keks;
 use conclave_admin::custody::sender::SendOptions;
+use conclave_checker::shares::submission;
 use conclave_client::v1;
 use conclave_core::Fingerprint;
 use conclave_core::custody::HsmKekStep;
@@ -24,8 +25,24 @@ pub(super) async fn give_kek(world: &World, home: &Cluster<'_>, region: &Cluster
     let sender = other_site(world, &region.machines[0], home, |it| it.waits).await;
     decide(world, region, HsmKekStep::Take(sender)).await;
     other_site(world, giver, region, |it| it.has_taken).await;
-    // It must do no harm to a node that lacks nothing.
     decide(world, home, HsmKekStep::Load).await;
+    load_needlessly(world, home, giver).await;
+}
+
+/// Sends the shares to a node that lacks no KEK, which `region hsm load` never does. It must do no harm.
+async fn load_needlessly(world: &World, site: &Cluster<'_>, node: &Machine) {
+    let set = site.custody(world).await.set_id;
+    for kept in world.sites[site.site].folders.in_safe(&set) {
+        let file = &kept.opened;
+        let custodian = world.client(file.custodian.as_str(), slice::from_ref(node), false);
+        let request = v1::SubmitShareRequest {
+            handover_digest: HsmKekStep::Load
+                .digest((file.cluster, file.set.set_id))
+                .to_vec(),
+            ..submission(file)
+        };
+        until_done(world, || custodian.submit_share(request.clone())).await;
+    }
 }
 
 /// Waits until a node shows the other site in this state, and returns the site's fingerprint.
