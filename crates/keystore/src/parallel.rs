@@ -180,10 +180,10 @@ mod tests {
     async fn check() {
         for count in [0, 1, TURNLESS_ITEMS_MAX + 1, TURN_ITEMS + 1, 10_000] {
             let items: Vec<usize> = (0..count).collect();
-            let doubled = each(&ann(), &items, |it| 2 * it).await.unwrap();
-            assert!(doubled.into_iter().eq((0..count).map(|it| 2 * it)));
-            let doubled = each_long(&ann(), &items, |it| 2 * it).await.unwrap();
-            assert!(doubled.into_iter().eq((0..count).map(|it| 2 * it)));
+            let doubled = each(&ann(), &items, |n| 2 * n).await.unwrap();
+            assert!(doubled.into_iter().eq((0..count).map(|n| 2 * n)));
+            let doubled = each_long(&ann(), &items, |n| 2 * n).await.unwrap();
+            assert!(doubled.into_iter().eq((0..count).map(|n| 2 * n)));
         }
     }
 

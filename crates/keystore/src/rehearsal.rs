@@ -54,8 +54,10 @@ impl Rehearsal {
                 let offered = Algorithm::ALL
                     .iter()
                     .copied()
-                    .filter(|it| it.is_offered(protection));
-                for algorithm in offered.filter(|it| with_rsa || !is_made_of_primes(*it)) {
+                    .filter(|algorithm| algorithm.is_offered(protection));
+                for algorithm in
+                    offered.filter(|algorithm| with_rsa || !is_made_of_primes(*algorithm))
+                {
                     tried.push((
                         algorithm,
                         protection,

@@ -17,7 +17,9 @@ pub struct LogToSign {
 
 impl LogToSign {
     pub fn of(state: &State) -> Self {
-        let key = state.custody().map(|it| it.audit_verifier_key.clone());
+        let key = state
+            .custody()
+            .map(|custody| custody.audit_verifier_key.clone());
         Self {
             tree: state.audit().clone(),
             verifier_key: key.unwrap_or_default(),

@@ -66,8 +66,8 @@ impl Unsealed {
             && request.later.origin_of_keys == origin;
         (!has_them).then(|| {
             Lacking(Parts::ByKeyring {
-                inherited: (other.filter(|it| it.cluster != link.offer.region))
-                    .and_then(|it| self.inherited_parts(it, &keyrings, id.number))
+                inherited: (other.filter(|site| site.cluster != link.offer.region))
+                    .and_then(|site| self.inherited_parts(site, &keyrings, id.number))
                     .unwrap_or_default(),
                 id,
                 keyrings,
@@ -86,7 +86,7 @@ impl Unsealed {
         number: u32,
     ) -> Option<Vec<PrivateMaterial>> {
         let keys = home.credential_keys.as_deref();
-        let wraps = keys.map_or(home.service_key.as_slice(), |it| &it.current);
+        let wraps = keys.map_or(home.service_key.as_slice(), |keys| &keys.current);
         let parts = self.open_parts(home, wraps, number)?;
         let derived =
             ServiceKey::from_parts(&parts)?.parts(keyrings.iter().map(KeyringName::as_str));
@@ -95,11 +95,11 @@ impl Unsealed {
         }
         // This cluster has only parts itself: the common key, and then one for each of its keyrings.
         let names = keys?.later.keyrings.iter();
-        let is_needed = std::iter::once(true).chain(names.map(|it| keyrings.contains(it)));
+        let is_needed = std::iter::once(true).chain(names.map(|name| keyrings.contains(name)));
         let needed = parts.into_iter().zip(is_needed);
         Some(
             needed
-                .filter_map(|(it, is_needed)| is_needed.then_some(it))
+                .filter_map(|(part, is_needed)| is_needed.then_some(part))
                 .collect(),
         )
     }
@@ -111,7 +111,7 @@ impl Unsealed {
         number: u32,
     ) -> Option<Vec<PrivateMaterial>> {
         let storing = link::storing_key(&self.service.numbered(number)?.secret);
-        let open = |it: &Vec<u8>| unwrap_private(&storing, &place(home.first()), it).ok();
+        let open = |blob: &Vec<u8>| unwrap_private(&storing, &place(home.first()), blob).ok();
         wraps.iter().map(open).collect()
     }
 
@@ -139,7 +139,7 @@ impl Unsealed {
         else {
             return Update::ServiceKey(wrapped(self.service.current.verifier.0.entire()).concat());
         };
-        let parts = |number: Option<u32>| match number.and_then(|it| self.service_key(it)) {
+        let parts = |number: Option<u32>| match number.and_then(|number| self.service_key(number)) {
             Some(CredentialVerifier(key)) if is_standby => key.entire(),
             Some(CredentialVerifier(key)) => key.parts(keyrings.iter().map(KeyringName::as_str)),
             None => Vec::new(),
@@ -203,7 +203,7 @@ impl Unsealed {
             Some(keys) => (current, keys.current.as_slice()),
             None => (current, home.service_key.as_slice()),
         };
-        let inherited = (other, keys.map_or(&[][..], |it| &it.later.inherited));
+        let inherited = (other, keys.map_or(&[][..], |keys| &keys.later.inherited));
         [own, inherited].map(|(slot, wraps)| self.load_key(slot, (home, wraps), number))
     }
 
@@ -214,13 +214,13 @@ impl Unsealed {
         number: u32,
     ) -> Option<Arc<CredentialVerifier>> {
         let first = wraps.first()?;
-        let is_current = |it: &&Loaded| (it.from.0, &it.from.1) == (number, first);
+        let is_current = |loaded: &&Loaded| (loaded.from.0, &loaded.from.1) == (number, first);
         if let Some(loaded) = slot.read().as_ref().filter(is_current) {
             return Some(loaded.key.clone());
         }
         let parts = self.open_parts(home, wraps, number)?;
         let key = Arc::new(CredentialVerifier(ServiceKey::from_parts(&parts)?));
-        key.0.expose().for_each(|it| keep_from_swap(it));
+        key.0.expose().for_each(|secret| keep_from_swap(secret));
         *slot.write() = Some(Loaded {
             from: (number, first.clone()),
             key: key.clone(),
@@ -230,16 +230,16 @@ impl Unsealed {
 
     /// Wipes the keys that the state no longer has.
     pub fn follow_service_key(&self, home: Option<&Home>) {
-        let keys = home.and_then(|it| it.credential_keys.as_deref());
+        let keys = home.and_then(|home| home.credential_keys.as_deref());
         let firsts = [
-            home.and_then(|it| it.service_key.as_ref()),
-            keys.and_then(|it| it.current.first()),
-            keys.and_then(|it| it.previous.first()),
-            keys.and_then(|it| it.later.inherited.first()),
+            home.and_then(|home| home.service_key.as_ref()),
+            keys.and_then(|keys| keys.current.first()),
+            keys.and_then(|keys| keys.previous.first()),
+            keys.and_then(|keys| keys.later.inherited.first()),
         ];
         for slot in &self.home_keys.0 {
             slot.write()
-                .take_if(|it| !firsts.contains(&Some(&it.from.1)));
+                .take_if(|loaded| !firsts.contains(&Some(&loaded.from.1)));
         }
     }
 }

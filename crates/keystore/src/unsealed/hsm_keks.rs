@@ -78,10 +78,12 @@ impl Unsealed {
     pub fn learn_hsm_receiver(&self, own: &OwnKek) -> Result<HsmReceiver, KeystoreError> {
         let offered = Algorithm::ALL
             .iter()
-            .filter(|it| self.offered(**it).is_ok());
+            .filter(|algorithm| self.offered(**algorithm).is_ok());
         let receiver = HsmReceiver {
             key: own.kek.receiving_key().map_err(failed)?,
-            algorithms: offered.map(|it| it.as_str().to_owned()).collect(),
+            algorithms: offered
+                .map(|algorithm| algorithm.as_str().to_owned())
+                .collect(),
             later: Later::default(),
         };
         let mut known = self.known_keks.write();
@@ -112,7 +114,7 @@ impl Unsealed {
     /// `None` is the own KEK.
     pub(super) fn hsm_kek_named(&self, name: Option<Fingerprint>) -> Result<HsmKey, KeystoreError> {
         let known = self.known_keks.read();
-        let Some(name) = name.filter(|it| Some(*it) != known.own) else {
+        let Some(name) = name.filter(|name| Some(*name) != known.own) else {
             return Ok(self.hsm_kek()?);
         };
         let key = known.taken.get(&name).copied();
@@ -165,7 +167,7 @@ impl Unsealed {
     ) -> Result<BTreeMap<Fingerprint, TakenKek>, KeystoreError> {
         let refused = |why: &str| KeystoreError::invalid("fingerprint", why);
         let mut taken = BTreeMap::new();
-        let Some(parcel) = keks.site(giver).and_then(|it| it.parcel.as_ref()) else {
+        let Some(parcel) = keks.site(giver).and_then(|site| site.parcel.as_ref()) else {
             let nothing =
                 "this site has given nothing yet: its custodians run `conclave region hsm give`";
             let is_taken = keks.taken.contains_key(&giver);
@@ -186,7 +188,7 @@ impl Unsealed {
         received.retain(|(name, _)| *name != ours);
         let new = received
             .iter()
-            .filter(|(it, _)| !keks.taken.contains_key(it));
+            .filter(|(name, _)| !keks.taken.contains_key(name));
         if new.count() + keks.taken.len() > HSM_KEKS_TAKEN_MAX {
             let rule =
                 format!("a cluster takes the HSM KEKs of at most {HSM_KEKS_TAKEN_MAX} others");

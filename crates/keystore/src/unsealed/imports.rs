@@ -124,7 +124,8 @@ impl Unsealed {
             // One RSA key has several encodings.
             Some(public) => Some(sha256(public)),
             None if material.wrapped == Wrapped::nothing() => None,
-            None => (self.unwrap(&binding, &material.wrapped)?).map(|it| sha256(it.expose())),
+            None => (self.unwrap(&binding, &material.wrapped)?)
+                .map(|material| sha256(material.expose())),
         };
         let purpose = "fingerprint";
         let binding = Binding { purpose, ..binding }.encode();
@@ -205,7 +206,8 @@ impl Unsealed {
         let ours = self.stored(version)?;
         let are_equal = |one: &[u8], other: &[u8]| mac::compare(one, other).is_ok();
         // One private key has several encodings.
-        let has_public = |pair: Result<Pair, _>| pair.is_ok_and(|(_, it)| it.as_deref() == public);
+        let has_public =
+            |pair: Result<Pair, _>| pair.is_ok_and(|(_, derived)| derived.as_deref() == public);
         let has_material = match (signing_kind(algorithm), receiving_kind(algorithm)) {
             (Some(kind), _) => has_public(signing_pair(kind, &theirs.material)),
             (None, Some(kind)) => has_public(receiving_pair(kind, &theirs.material)),

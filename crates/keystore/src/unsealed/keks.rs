@@ -56,7 +56,7 @@ pub(crate) async fn renew(
         let opened = kwp::unwrap(&root::secrets_kek(old_root), &part.blob);
         opened
             .ok()
-            .and_then(|it| Secret::<32>::from_slice(it.expose()).ok())
+            .and_then(|bytes| Secret::<32>::from_slice(bytes.expose()).ok())
             .ok_or_else(|| tampered(kind, part))
     };
     let RootWrapped {

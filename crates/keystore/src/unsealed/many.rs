@@ -115,7 +115,7 @@ impl Ready<'_> {
                     let made = mac::generate(hash, material, message);
                     made.map_err(|error| self.refused(&error))
                 };
-                let bytes = messages.iter().map(|it| it.len()).sum();
+                let bytes = messages.iter().map(|message| message.len()).sum();
                 parallel::each_input(self.version.asker, messages, bytes, make).await
             }
             Loaded::Hsm(key, _) => {

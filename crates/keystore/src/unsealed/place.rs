@@ -41,7 +41,7 @@ impl VersionPlace {
         let stored = key
             .versions
             .iter()
-            .filter_map(|(_, it)| it.wrapped.as_ref());
+            .filter_map(|(_, version)| version.wrapped.as_ref());
         Self {
             id: key.info.id,
             version: key.next_version(),
@@ -70,11 +70,12 @@ impl Unsealed {
         let stored = key
             .versions
             .iter()
-            .filter_map(|(number, it)| Some((number, it.wrapped.as_ref()?)));
+            .filter_map(|(number, version)| Some((number, version.wrapped.as_ref()?)));
         if let Some((number, wrapped)) = stored.last().filter(|_| key.info.exportable) {
             let binding = self.binding(place.id, number, place.algorithm, place.protection);
             let opened = self.unwrap_either(&binding, wrapped)?;
-            place.is_locked_in = opened.is_some_and(|(it, _)| it.protection != binding.protection);
+            place.is_locked_in =
+                opened.is_some_and(|(actual, _)| actual.protection != binding.protection);
         }
         Ok(place)
     }

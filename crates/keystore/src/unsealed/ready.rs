@@ -63,10 +63,10 @@ impl Ready<'_> {
             }
             Loaded::Hsm(key, _) => {
                 let labels: Vec<_> = salts.iter().map(message::prk_hsm_message).collect();
-                let labels: Vec<&[u8]> = labels.iter().map(|it| &it[..]).collect();
+                let labels: Vec<&[u8]> = labels.iter().map(|label| &label[..]).collect();
                 let mut out = Zeroizing::new(vec![0; 32 * salts.len()]);
                 self.hmac(*key, Hash::Sha256, &labels, &mut out).await?;
-                let prk = |it: &[u8]| MessagePrk::from_fn(|prk| prk.copy_from_slice(it));
+                let prk = |bytes: &[u8]| MessagePrk::from_fn(|prk| prk.copy_from_slice(bytes));
                 Ok(out.chunks(32).map(prk).collect())
             }
             Loaded::Signing(_) | Loaded::Receiving(_) => Err(KeystoreError::Outdated),

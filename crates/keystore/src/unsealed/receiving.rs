@@ -77,7 +77,7 @@ impl Ready<'_> {
     ) -> Result<Vec<u8>, KeystoreError> {
         let hash = self.oaep_hash(hash)?;
         let public = PublicKey::from_spki(self.version.public.unwrap_or_default());
-        let key = public.and_then(|it| oaep::EncryptingKey::new(&it));
+        let key = public.and_then(|public| oaep::EncryptingKey::new(&public));
         let encrypted = key.map_err(failed)?.with_hash(hash).encrypt(plaintext);
         encrypted.map_err(|error| KeystoreError::invalid("plaintext", error))
     }
@@ -117,7 +117,7 @@ impl Ready<'_> {
             Some(ReceivingKind::Oaep(_, hash)) => hash,
             _ => OaepHash::Sha256,
         };
-        if self.version.protection == Protection::Hsm && asked.is_some_and(|it| it != own) {
+        if self.version.protection == Protection::Hsm && asked.is_some_and(|asked| asked != own) {
             return Err(KeystoreError::invalid(
                 "oaep_hash",
                 "a key with protection HSM has only the hash of its algorithm",

@@ -62,7 +62,7 @@ impl Keys {
             ServiceKey::whole(&secret)
         };
         let secrets = key.expose().chain([secret.expose()]);
-        secrets.for_each(|it| keep_from_swap(it));
+        secrets.for_each(|secret| keep_from_swap(secret));
         Self {
             secret,
             verifier: CredentialVerifier(key),
@@ -132,16 +132,16 @@ pub(crate) async fn next_service(
 ) -> Result<Option<WrappedService>, KeystoreError> {
     let blob = now
         .service()
-        .map_or(&now.wrapped.integrity_key.blob, |it| &it.secret);
+        .map_or(&now.wrapped.integrity_key.blob, |service| &service.secret);
     let present = kwp::unwrap(&root::secrets_kek(old_root), blob).ok();
-    let present = present.and_then(|it| ServiceSecret::from_slice(it.expose()).ok());
+    let present = present.and_then(|secret| ServiceSecret::from_slice(secret.expose()).ok());
     let present = present.ok_or_else(|| tampered(now.service_number()))?;
     if let Some(wrapped) = now.service() {
         check(&present, (cluster, now.generation), wrapped)?;
     }
     let place = (cluster, generation);
     let Some(overlap_ms) = overlap_ms else {
-        let again = |it: &WrappedService| wrap(&present, place, root_key, it.clone());
+        let again = |wrapped: &WrappedService| wrap(&present, place, root_key, wrapped.clone());
         return now.service().map(again).transpose();
     };
     let secret = new_secret(keystore).await?;
@@ -166,10 +166,10 @@ pub(crate) async fn next_service(
 /// forge the tags of a custody without this secret. But only the root key gives the check value that such a custody needs.
 pub(crate) fn check_value(root_key: &RootKey, cluster: ClusterId, custody: &Custody) -> [u8; 32] {
     let plain = root::check_value(root_key, cluster, custody.set, custody.generation);
-    let Some(service) = custody.service().filter(|it| it.number > 0) else {
+    let Some(service) = custody.service().filter(|service| service.number > 0) else {
         return plain;
     };
-    let key = IntegrityKey::from_fn(|it| *it = plain);
+    let key = IntegrityKey::from_fn(|bytes| *bytes = plain);
     bind_tag(&key, SERVICE.as_bytes(), &service.tag)
 }
 
@@ -258,7 +258,7 @@ fn tagged(
     };
     let overlap = wrapped.overlap_ms.to_be_bytes();
     let bound = [&wrapped.login_authority[..], &overlap, &wrapped.previous].concat();
-    let key = IntegrityKey::from_fn(|it| it.copy_from_slice(secret.expose()));
+    let key = IntegrityKey::from_fn(|bytes| bytes.copy_from_slice(secret.expose()));
     (key, place.encode(), bound)
 }
 
@@ -272,8 +272,8 @@ fn open_previous(
     }
     let place = binding(cluster, "previous-service-secret");
     let opened = unwrap_private(&link::storing_key(secret), &place, &wrapped.previous).ok();
-    let previous = opened.and_then(|it| {
-        let (is_by_keyring, secret) = it.expose().split_last()?;
+    let previous = opened.and_then(|bytes| {
+        let (is_by_keyring, secret) = bytes.expose().split_last()?;
         let secret = ServiceSecret::from_slice(secret).ok()?;
         Some(Keys::new(secret, *is_by_keyring == 1))
     });

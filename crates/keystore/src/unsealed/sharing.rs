@@ -52,7 +52,10 @@ impl Unsealed {
         incarnation: ClusterId,
     ) -> Result<Arc<LinkKeys>, KeystoreError> {
         let mut known = self.linked.keys.lock();
-        if let Some((_, keys)) = known.as_ref().filter(|(it, _)| *it == since) {
+        if let Some((_, keys)) = known
+            .as_ref()
+            .filter(|(known_since, _)| *known_since == since)
+        {
             return Ok(keys.clone());
         }
         let salt = [incarnation.as_bytes().as_slice(), &since.0.to_be_bytes()].concat();
@@ -90,17 +93,17 @@ impl Unsealed {
 
     /// In a region: proofs for the primary versions of some of home's keys.
     pub fn prove_possession(&self, keys: &Keys) -> Vec<PossessionProof> {
-        let of_home = keys.list("", None).filter(|it| it.info.is_of_home());
-        let proofs = of_home.filter_map(|it| self.proof_of(it, it.info.primary));
+        let of_home = keys.list("", None).filter(|key| key.info.is_of_home());
+        let proofs = of_home.filter_map(|key| self.proof_of(key, key.info.primary));
         proofs.take(POSSESSION_PROOFS_MAX).collect()
     }
 
     /// At home: whether the sender of these proofs has one of this cluster's keys.
     pub fn is_possession_proved(&self, keys: &Keys, proofs: &[PossessionProof]) -> bool {
         proofs.iter().take(POSSESSION_PROOFS_MAX).any(|theirs| {
-            let key = keys.by_id(theirs.key).filter(|it| !it.info.is_of_home());
-            let ours = key.and_then(|it| self.proof_of(it, theirs.version));
-            ours.is_some_and(|it| mac::compare(&it.digest, &theirs.digest).is_ok())
+            let key = keys.by_id(theirs.key).filter(|key| !key.info.is_of_home());
+            let ours = key.and_then(|key| self.proof_of(key, theirs.version));
+            ours.is_some_and(|ours| mac::compare(&ours.digest, &theirs.digest).is_ok())
         })
     }
 
@@ -140,7 +143,7 @@ impl Unsealed {
             let (opened, hsm_kek) = if info.protection == Protection::Hsm {
                 let inside = self.unwrap_inside(&binding, public, wrapped)?;
                 let name = self.public_name(wrapped.hsm_kek())?;
-                (inside.map(|it| (binding, it)), Some(name))
+                (inside.map(|blob| (binding, blob)), Some(name))
             } else {
                 (self.unwrap_either(&binding, wrapped)?, None)
             };
@@ -165,9 +168,9 @@ impl Unsealed {
         home: ClusterId,
         first: ClusterId,
     ) -> Result<(), KeystoreError> {
-        let has_secret = |it: &Update| {
+        let has_secret = |update: &Update| {
             matches!(
-                it,
+                update,
                 Update::Key(_) | Update::ServiceKey(_) | Update::CredentialKeys(_)
             )
         };

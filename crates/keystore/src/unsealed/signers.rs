@@ -36,11 +36,11 @@ pub(crate) fn anchor(
     };
     let (kek, part) = (root::secrets_kek(root_key), &custody.wrapped.integrity_key);
     let secret = kwp::unwrap(&kek, &part.blob).ok();
-    let secret = secret.and_then(|it| Secret::from_slice(it.expose()).ok());
+    let secret = secret.and_then(|bytes| Secret::from_slice(bytes.expose()).ok());
     let integrity = IntegrityKey::new(secret.ok_or_else(|| tampered(INTEGRITY, part))?);
     // The wrap of a public digest could be put in the place of a wrapped key. So the wrap has a secret tag of it.
     let tag = PrivateMaterial::from_slice(&wrap::bind_tag(&integrity, ANCHOR_LABEL, &digest));
-    let anchor = tag.and_then(|it| kwp::wrap(&kek, &it)).map_err(failed)?;
+    let anchor = tag.and_then(|tag| kwp::wrap(&kek, &tag)).map_err(failed)?;
     custody.wrapped.integrity_key.tag = integrity_tag(&integrity, cluster, custody);
     if let Some(signers) = &mut custody.later.signers {
         signers.anchor = anchor;
@@ -56,7 +56,8 @@ pub(crate) fn check_anchor(
 ) -> Result<(), KeystoreError> {
     let mut right = custody.clone();
     anchor(cluster, root_key, &mut right)?;
-    let [ours, theirs] = [&right, custody].map(|it| it.signers().map_or(&[][..], |it| &it.anchor));
+    let [ours, theirs] = [&right, custody]
+        .map(|custody| custody.signers().map_or(&[][..], |signers| &signers.anchor));
     if custody.signers().is_some() && mac::compare(ours, theirs).is_err() {
         return Err(forged(custody));
     }

@@ -57,8 +57,10 @@ impl Unsealed {
     ) -> Result<(PrivateMaterial, Vec<u8>), KeystoreError> {
         let kind = signing_kind(algorithm).filter(|_| algorithm.makes_data_key_pairs());
         let kind = kind.ok_or_else(|| {
-            let possible = Algorithm::ALL.iter().filter(|it| it.makes_data_key_pairs());
-            let names: Vec<_> = possible.map(|it| it.as_str()).collect();
+            let possible = Algorithm::ALL
+                .iter()
+                .filter(|algorithm| algorithm.makes_data_key_pairs());
+            let names: Vec<_> = possible.map(|algorithm| algorithm.as_str()).collect();
             let rule = format!("a data key pair is one of {}", names.join(", "));
             KeystoreError::invalid("algorithm", rule)
         })?;

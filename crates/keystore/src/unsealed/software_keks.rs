@@ -80,7 +80,9 @@ impl Unsealed {
         binding: &Binding<'_>,
         wrapped: &Wrapped,
     ) -> Result<Option<PrivateMaterial>, KeystoreError> {
-        Ok(self.unwrap_either(binding, wrapped)?.map(|(_, it)| it))
+        Ok(self
+            .unwrap_either(binding, wrapped)?
+            .map(|(_, material)| material))
     }
 
     /// Unwraps material whether it is locked in or not, and says which binding it has.

@@ -29,7 +29,7 @@ impl Ready<'_> {
     fn vault_cipher(&self, keying: Keying<'_>) -> Result<Cipher, KeystoreError> {
         let cipher = self
             .material()
-            .and_then(|it| Cipher::new(self.version.algorithm.mechanism(), it, keying));
+            .and_then(|material| Cipher::new(self.version.algorithm.mechanism(), material, keying));
         cipher.ok_or(KeystoreError::Outdated)
     }
 
@@ -86,7 +86,7 @@ impl Ready<'_> {
         let key = parallel::long(asker, || DecryptingKey::new(size, &stored.material))
             .await?
             .map_err(failed)?;
-        let open = |it: &&[u8]| key.decrypt(it).map_err(KeystoreError::Ciphertext);
+        let open = |ciphertext: &&[u8]| key.decrypt(ciphertext).map_err(KeystoreError::Ciphertext);
         parallel::each_long(asker, ciphertexts, open).await
     }
 
