@@ -464,6 +464,7 @@ fn three_backups(location: &str) -> (Cluster, [String; 3]) {
         operation: AuditOperation::DeactivateKey.as_str().to_owned(),
         outcome: AuditOutcome::Allowed.into(),
         key: "a/b".to_owned(),
+        detail: "ACTIVE -> DEACTIVATED".to_owned(),
         ..AuditRecord::default()
     };
     cluster.state.adopt_leaf(mistake.to_leaf());

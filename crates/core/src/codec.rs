@@ -178,10 +178,12 @@ mod tests {
     #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
     struct ThirdFields {
         owner: Option<u64>,
+        later: Later<()>,
     }
 
     fn third(name: String, end: u8, note: String, owner: Option<u64>) -> Third {
-        let fields = Later(ThirdFields { owner });
+        let later = Later(());
+        let fields = Later(ThirdFields { owner, later });
         let later = Later(SecondFields {
             note,
             later: fields,
