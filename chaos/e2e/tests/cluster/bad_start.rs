@@ -141,6 +141,10 @@ async fn an_hsm_that_cannot_be_opened_is_explained() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broken_certificate_keeps_the_door_shut() -> Result<()> {
     let mut cluster = Cluster::prepare(Options::default())?;
+    // A managed node starts with an expired certificate, so that the authority can renew it.
+    cluster
+        .layout()
+        .edit_config(1, "managed = true", "managed = false")?;
     cluster.node(1).format().await?;
     let pki = cluster.layout().dir().join("pki");
     let expired = cluster.layout().pki().expired("node")?;
