@@ -23,6 +23,16 @@ impl Keystore {
         self.hsm.clone().into()
     }
 
+    /// Tells this keystore's HSM from any other. A handle means another key in another HSM, so it must stay with its own.
+    pub(crate) fn hsm_id(&self) -> usize {
+        Arc::as_ptr(&self.hsm).addr()
+    }
+
+    /// Panics unless a handle is from this keystore's HSM.
+    pub(crate) fn assert_is(&self, hsm_id: usize) {
+        assert!(self.hsm_id() == hsm_id, "the handle is of another HSM");
+    }
+
     /// Generates a secret from the randomness of the HSM and of the operating system, so that neither source alone decides it.
     pub(crate) async fn random<const N: usize>(
         &self,

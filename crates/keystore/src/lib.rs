@@ -6,6 +6,8 @@
 //! - A public type that holds a key has only private fields, and no method that returns the key or a handle of the HSM.
 //! - No public function wraps a key under a key that its caller chooses, or gives a key to a callback.
 //! - Only [`Keystore::new`] takes an HSM or a source of randomness.
+//!
+//! [`UnderRoot`] is the exception: it only wraps keys that its caller has already, and no function returns one.
 
 mod error;
 pub mod exits;

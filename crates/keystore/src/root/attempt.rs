@@ -19,7 +19,7 @@ pub struct Attempt {
     began: Instant,
 }
 
-/// The shares of an attempt. Code outside this package gets them only when they are enough.
+/// The shares of an attempt. Code outside this package cannot read them, and they rebuild a root key only if they are enough.
 pub struct Quorum {
     pub(super) keystore: Keystore,
     pub(super) attempt: Attempt,

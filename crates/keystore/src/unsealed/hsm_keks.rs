@@ -215,6 +215,7 @@ impl Unsealed {
         name: Fingerprint,
         kek: &HsmKek,
     ) -> Result<HsmKey, KeystoreError> {
+        self.keystore.assert_is(own.keystore.hsm_id());
         // On a token, a second import would destroy the KEK that is in use.
         if let Ok(key) = self.hsm_kek_named(Some(name)) {
             return Ok(key);

@@ -20,6 +20,7 @@ pub struct Keks {
     pub(super) secrets: HsmKey,
     /// The HSM KEK: unwraps keys that stay in the HSM. `None` in an HSM that lets keys out.
     pub(super) keys: Option<HsmKey>,
+    pub(super) hsm_id: usize,
 }
 
 /// Makes the keys that a new root key wraps. Also returns the key that verifies the audit log's checkpoints.
@@ -123,7 +124,7 @@ pub(crate) async fn replace_audit_key(
 const AUDIT_KEY_LABEL: &[u8] = b"conclave/1/audit-key";
 const SOFTWARE_KEK_LABEL: &[u8] = b"conclave/1/software-kek";
 
-/// A root key and the keys that it wraps, in clear.
+/// A root key and the keys that it wraps, in clear. It is public for `conclave-upgrade`, which brings all these keys itself.
 pub struct UnderRoot<'a> {
     pub cluster: ClusterId,
     pub generation: Generation,
@@ -255,7 +256,15 @@ impl Keks {
         } else {
             None
         };
-        Ok(Self { secrets, keys })
+        Ok(Self::of(keystore, secrets, keys))
+    }
+
+    fn of(keystore: &Keystore, secrets: HsmKey, keys: Option<HsmKey>) -> Self {
+        Self {
+            secrets,
+            keys,
+            hsm_id: keystore.hsm_id(),
+        }
     }
 
     /// The KEKs of `custody` that are still on the token after a restart, if residency is `token`.
@@ -269,8 +278,7 @@ impl Keks {
             return Ok(None);
         };
         if !keystore.hsm.keeps_keys() {
-            let keys = None;
-            return Ok(Some(Self { secrets, keys }));
+            return Ok(Some(Self::of(keystore, secrets, None)));
         }
         let keys = keystore.hsm.find_kek(&label).await?;
         if keys.is_none() {
@@ -278,7 +286,7 @@ impl Keks {
                 "the token has the secrets KEK, but not the HSM KEK: custodians must unseal this node"
             );
         }
-        Ok(keys.is_some().then_some(Self { secrets, keys }))
+        Ok(keys.is_some().then(|| Self::of(keystore, secrets, keys)))
     }
 }
 

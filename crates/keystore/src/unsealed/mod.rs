@@ -116,6 +116,7 @@ impl Unsealed {
         custody: &Custody,
         keks: Keks,
     ) -> Result<Self, KeystoreError> {
+        keystore.assert_is(keks.hsm_id);
         let hsm = &keystore.hsm;
         let wrapped = &custody.wrapped;
         let mut secret = Secret::zeroed();
