@@ -36,7 +36,8 @@ impl<'a> Administrator<'a> {
         while plan.has_handovers && elapsed() < plan.healing_from() * 4 / 5 {
             board.pause(&mut self.rng).await;
             let status = board.any_status(&mut self.rng);
-            let Some(status) = status.filter(|_| board.shared.is_founded.load(Ordering::Relaxed)) else {
+            let Some(status) = status.filter(|_| board.shared.is_founded.load(Ordering::Relaxed))
+            else {
                 continue;
             };
             let admin = board.person("admin", &mut self.rng);
@@ -62,7 +63,9 @@ impl<'a> Administrator<'a> {
         let requires_signatures = !(plan.seed / 2).is_multiple_of(4);
         let is_late = !plan.faults.is_empty() && elapsed() > LEADS_UNTIL;
         let leads = requires_signatures && !(plan.seed / 8).is_multiple_of(4);
-        board.is_led.set(leads && !is_late && !shared.machines.iter().any(Machine::is_damaged));
+        board
+            .is_led
+            .set(leads && !is_late && !shared.machines.iter().any(Machine::is_damaged));
         let admin = board.person("admin", &mut self.rng);
         let threshold = u32::try_from(plan.custodians.1).expect("a small number");
         let _busy = shared.custody.work_on(admin.first_machine());
@@ -74,8 +77,16 @@ impl<'a> Administrator<'a> {
             // Sometimes one custodian never gets their share, and the ceremony is held again.
             let is_void = self.rng.random_ratio(1, 4);
             let handed = &names[usize::from(is_void)..];
-            if admin.init(names, threshold, requires_signatures, handed).await.is_some() {
-                shared.count(if is_void { "ceremony held again" } else { "ceremony" });
+            if admin
+                .init(names, threshold, requires_signatures, handed)
+                .await
+                .is_some()
+            {
+                shared.count(if is_void {
+                    "ceremony held again"
+                } else {
+                    "ceremony"
+                });
                 // Until the board shows these shares, they would seem to be missing.
                 for _ in 0..3 {
                     board.pause(&mut self.rng).await;
@@ -88,11 +99,18 @@ impl<'a> Administrator<'a> {
     fn is_init_due(&self, status: &CustodyStatus) -> bool {
         let (names, folders) = (self.board.founders(), &self.board.shared.folders);
         let has_joined = |name: &&str| status.joined.iter().any(|joined| joined.name == *name);
-        names.iter().all(has_joined) && names.iter().any(|name| folders.share_of(name, &status.set_id).is_none())
+        names.iter().all(has_joined)
+            && names
+                .iter()
+                .any(|name| folders.share_of(name, &status.set_id).is_none())
     }
 
     fn draw_handover(&mut self, status: &CustodyStatus) -> v1::ProposeHandoverRequest {
-        let kinds = [HandoverKind::Reshare, HandoverKind::RotateRoot, HandoverKind::RotateKek];
+        let kinds = [
+            HandoverKind::Reshare,
+            HandoverKind::RotateRoot,
+            HandoverKind::RotateKek,
+        ];
         let kind = *kinds.choose(&mut self.rng).expect("there are three");
         let mut request = v1::ProposeHandoverRequest {
             kind: kind.into(),
@@ -103,7 +121,8 @@ impl<'a> Administrator<'a> {
             request.threshold = self.rng.random_range(2..=count).into();
             let names = NAMES.choose_multiple(&mut self.rng, count.into());
             request.custodians = names.map(|name| (*name).to_owned()).collect();
-            request.replace_secrets = kind == HandoverKind::RotateRoot && status.requires_signatures && count != 3;
+            request.replace_secrets =
+                kind == HandoverKind::RotateRoot && status.requires_signatures && count != 3;
             let seconds = if count == 2 { 0 } else { 20 };
             let overlap = prost_types::Duration { seconds, nanos: 0 };
             request.overlap = request.replace_secrets.then_some(overlap);
@@ -119,7 +138,11 @@ pub(super) async fn grant_roles(board: &Board<'_>, mut rng: ChaCha8Rng) {
     }
     let shared = board.shared;
     let client = shared.client("admin", 1, rng.next_u64(), Duration::from_secs(5));
-    let rules = ["allow ops operator on *", "allow app user on demo", "allow app user on pay"];
+    let rules = [
+        "allow ops operator on *",
+        "allow app user on demo",
+        "allow app user on pay",
+    ];
     for rule in rules {
         until_answered(shared, "admin", &client, Asked::Grant(rule.to_owned())).await;
     }

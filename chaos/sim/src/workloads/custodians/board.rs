@@ -39,7 +39,8 @@ impl<'a> Board<'a> {
         loop {
             if let Some(status) = Box::pin(self.look(machine, &mut rng)).await {
                 let custodians = &status.custodians;
-                if !custodians.is_empty() && custodians.iter().all(|custodian| custodian.confirmed) {
+                if !custodians.is_empty() && custodians.iter().all(|custodian| custodian.confirmed)
+                {
                     self.is_settled.set(true);
                 }
                 let is_open = is_unsealed(&status);
@@ -62,8 +63,12 @@ impl<'a> Board<'a> {
     /// Returns the machines whose nodes wait for shares, with their answers.
     pub(super) fn in_need(&self) -> Vec<(u64, CustodyStatus)> {
         let statuses = self.statuses.borrow();
-        let in_need = statuses.iter().filter(|(_, status)| self.needs_shares(status));
-        in_need.map(|(machine, status)| (*machine, status.clone())).collect()
+        let in_need = statuses
+            .iter()
+            .filter(|(_, status)| self.needs_shares(status));
+        in_need
+            .map(|(machine, status)| (*machine, status.clone()))
+            .collect()
     }
 
     pub(super) fn has_unsealed_node(&self) -> bool {
@@ -89,22 +94,33 @@ impl<'a> Board<'a> {
         let mut machines: Vec<_> = machines.cloned().collect();
         let first = rng.random_range(0..machines.len());
         machines.rotate_left(first);
-        Person::new(Employer::Cluster(self.shared), name, machines, rng.next_u64())
+        Person::new(
+            Employer::Cluster(self.shared),
+            name,
+            machines,
+            rng.next_u64(),
+        )
     }
 
     pub(super) async fn pause(&self, rng: &mut ChaCha8Rng) {
         let is_urgent = self.is_hurried() || !self.is_settled.get();
-        let pause_ms = if is_urgent { 200 } else { rng.random_range(200..=1_000) };
+        let pause_ms = if is_urgent {
+            200
+        } else {
+            rng.random_range(200..=1_000)
+        };
         sleep(Duration::from_millis(pause_ms)).await;
     }
 
     fn is_watched(&self, machine: u64) -> bool {
-        self.shared.seated().contains_key(&machine) && !self.shared.custody.lock().switched_off.contains(&machine)
+        self.shared.seated().contains_key(&machine)
+            && !self.shared.custody.lock().switched_off.contains(&machine)
     }
 
     fn needs_shares(&self, status: &CustodyStatus) -> bool {
         let is_sealed = status.state() == SealState::Sealed;
-        status.needs_new_shares || (is_sealed && !self.shared.plan.unseals_itself(&status.seal_reason))
+        status.needs_new_shares
+            || (is_sealed && !self.shared.plan.unseals_itself(&status.seal_reason))
     }
 
     async fn look(&self, machine: u64, rng: &mut ChaCha8Rng) -> Option<CustodyStatus> {
@@ -118,19 +134,36 @@ impl<'a> Board<'a> {
             index.map(|index| seals.remove(index)).is_some()
         };
         let client = shared.client_at("admin", machine, rng.next_u64(), PATIENCE);
-        let status = client.custody_status(v1::CustodyStatusRequest {}).await.ok()?;
-        let mut careless = Careless { shared, machine, rng };
+        let status = client
+            .custody_status(v1::CustodyStatusRequest {})
+            .await
+            .ok()?;
+        let mut careless = Careless {
+            shared,
+            machine,
+            rng,
+        };
         match status.state() {
             SealState::Unsealed if is_to_be_sealed => {
-                let name = status.custodians.first().map_or(NAMES[0], |custodian| &custodian.name);
+                let name = status
+                    .custodians
+                    .first()
+                    .map_or(NAMES[0], |custodian| &custodian.name);
                 if self.person(name, rng).seal(status.node_id).await.is_some() {
                     shared.count("sealed on request");
                 }
             }
-            SealState::Sealed if !self.needs_shares(&status) => shared.count("node left to find its HSM"),
+            SealState::Sealed if !self.needs_shares(&status) => {
+                shared.count("node left to find its HSM");
+            }
             SealState::Keyless => careless.try_tiebreaker(&status).await,
-            SealState::Sealed | SealState::Unsealed if self.needs_shares(&status) => careless.come_first(&status).await,
-            SealState::Sealed | SealState::Unsealed | SealState::Uninitialized | SealState::Unspecified => {}
+            SealState::Sealed | SealState::Unsealed if self.needs_shares(&status) => {
+                careless.come_first(&status).await;
+            }
+            SealState::Sealed
+            | SealState::Unsealed
+            | SealState::Uninitialized
+            | SealState::Unspecified => {}
         }
         Some(status)
     }

@@ -33,8 +33,13 @@ impl Careless<'_> {
         let _busy = shared.custody.work_on(self.machine);
         let may_cancel = !shared.custody.lock().is_hurried;
         match self.rng.random_range(0..12) {
-            0..4 if may_cancel && shared.plan.has_deaf_cancels() => self.cancel_at_deaf_node(share).await,
-            0 | 4 => self.repeat(&all[..all.len().min(status.threshold as usize - 1)]).await,
+            0..4 if may_cancel && shared.plan.has_deaf_cancels() => {
+                self.cancel_at_deaf_node(share).await;
+            }
+            0 | 4 => {
+                self.repeat(&all[..all.len().min(status.threshold as usize - 1)])
+                    .await;
+            }
             1 | 5 if may_cancel => self.cancel_and_repeat(share).await,
             2 => {
                 shared.count("forged share");
@@ -44,8 +49,14 @@ impl Careless<'_> {
             }
             6 => {
                 shared.count("unseal race");
-                let clients: Vec<_> = all.iter().map(|share| self.client(share, PATIENCE)).collect();
-                let calls = clients.iter().zip(all).map(|(client, share)| client.submit_share(share));
+                let clients: Vec<_> = all
+                    .iter()
+                    .map(|share| self.client(share, PATIENCE))
+                    .collect();
+                let calls = clients
+                    .iter()
+                    .zip(all)
+                    .map(|(client, share)| client.submit_share(share));
                 join_all(calls).await;
             }
             _ => {}
@@ -81,7 +92,11 @@ impl Careless<'_> {
             self.shared.count("unseal cancelled");
             // Often too short to learn whether the attempt was cancelled.
             let patience = Duration::from_millis(self.rng.random_range(20..=300));
-            drop(self.client(share, patience).cancel_unseal(v1::CancelRequest::default()).await);
+            drop(
+                self.client(share, patience)
+                    .cancel_unseal(v1::CancelRequest::default())
+                    .await,
+            );
             self.submit(&request).await;
         }
     }
@@ -114,6 +129,11 @@ impl Careless<'_> {
     }
 
     fn client(&mut self, share: &SubmitShareRequest, patience: Duration) -> Client {
-        self.shared.client_at(&share.custodian, self.machine, self.rng.next_u64(), patience)
+        self.shared.client_at(
+            &share.custodian,
+            self.machine,
+            self.rng.next_u64(),
+            patience,
+        )
     }
 }

@@ -22,7 +22,12 @@ impl<'a> Custodian<'a> {
     pub(super) fn new(board: &'a Board<'a>, name: &'static str, mut rng: ChaCha8Rng) -> Self {
         // `attend` would also unseal a node that must unseal itself.
         let attends = rng.random_ratio(2, 3) && !board.shared.plan.has_auto_unseal();
-        Self { board, name, attends, rng }
+        Self {
+            board,
+            name,
+            attends,
+            rng,
+        }
     }
 
     pub(super) async fn run(mut self) {
@@ -60,10 +65,16 @@ impl<'a> Custodian<'a> {
         let identity = person.file(IDENTITY);
         let joined = status.joined.iter().find(|joined| joined.name == self.name);
         let must_join = match joined {
-            Some(joined) => person.folders().identity_of(self.name, &joined.recipient).is_none(),
+            Some(joined) => person
+                .folders()
+                .identity_of(self.name, &joined.recipient)
+                .is_none(),
             None => !(is_led && identity.exists()),
         };
-        let has_confirmed = status.custodians.iter().any(|own| own.name == self.name && own.confirmed);
+        let has_confirmed = status
+            .custodians
+            .iter()
+            .any(|own| own.name == self.name && own.confirmed);
         if must_join {
             person.join(&identity).await;
         } else if is_led {
@@ -77,7 +88,10 @@ impl<'a> Custodian<'a> {
 
     async fn attend(&mut self, status: &CustodyStatus) {
         let (shared, in_need) = (self.board.shared, self.in_need(status));
-        let has_duty = status.handover.as_ref().is_some_and(|handover| self.has_duty(handover, status))
+        let has_duty = status
+            .handover
+            .as_ref()
+            .is_some_and(|handover| self.has_duty(handover, status))
             || (self.old_set(status).is_some() && self.has_leisure(10));
         if in_need.is_empty() && !has_duty && !self.has_leisure(100) {
             return;
@@ -85,11 +99,19 @@ impl<'a> Custodian<'a> {
         let person = self.person();
         let kept = shared.folders.share_of(self.name, &status.set_id);
         // In `attend`, each look at a machine that is switched off takes seconds.
-        let names_nodes = !shared.custody.lock().switched_off.is_empty() || self.rng.random_ratio(1, 4);
-        if names_nodes && !in_need.is_empty() && kept.is_some_and(|kept| kept.share == person.file(SHARE)) {
+        let names_nodes =
+            !shared.custody.lock().switched_off.is_empty() || self.rng.random_ratio(1, 4);
+        if names_nodes
+            && !in_need.is_empty()
+            && kept.is_some_and(|kept| kept.share == person.file(SHARE))
+        {
             return self.unseal(status).await;
         }
-        let _busy = shared.custody.work_on(in_need.first().map_or(person.first_machine(), |node| node.machine));
+        let _busy = shared.custody.work_on(
+            in_need
+                .first()
+                .map_or(person.first_machine(), |node| node.machine),
+        );
         person.attend().await;
     }
 
@@ -103,7 +125,9 @@ impl<'a> Custodian<'a> {
             && self.has_leisure(10)
         {
             if let Some(kept) = self.board.shared.folders.share_of(self.name, &old.set_id) {
-                fs::remove_file(kept.share).and_then(|()| fs::remove_file(kept.identity)).expect("they were just read");
+                fs::remove_file(kept.share)
+                    .and_then(|()| fs::remove_file(kept.identity))
+                    .expect("they were just read");
             }
             self.person().discard(&old.set_id).await;
         }
@@ -113,16 +137,24 @@ impl<'a> Custodian<'a> {
     async fn unseal(&mut self, status: &CustodyStatus) {
         let (shared, in_need) = (self.board.shared, self.in_need(status));
         let Some(first) = in_need.first() else { return };
-        let Some(send) = self.naming_share(status) else { return };
+        let Some(send) = self.naming_share(status) else {
+            return;
+        };
         let _busy = shared.custody.work_on(first.machine);
-        let names_nodes = shared.plan.has_auto_unseal() || self.board.is_hurried() || self.rng.random();
+        let names_nodes =
+            shared.plan.has_auto_unseal() || self.board.is_hurried() || self.rng.random();
         let named = in_need.iter().filter(|_| names_nodes).map(|node| node.id);
-        self.person().unseal(&send, &named.collect::<Vec<_>>()).await;
+        self.person()
+            .unseal(&send, &named.collect::<Vec<_>>())
+            .await;
     }
 
     async fn take_part_in_handover(&mut self, handover: &Handover, status: &CustodyStatus) {
         let (person, id) = (self.person(), hex::encode(&handover.handover_id));
-        let named = handover.custodians.iter().find(|named| named.name == self.name);
+        let named = handover
+            .custodians
+            .iter()
+            .find(|named| named.name == self.name);
         let named = named.filter(|_| handover.kind() != HandoverKind::RotateKek);
         let identity = named.map(|named| {
             let known = person.folders().identity_of(self.name, &named.recipient);
@@ -130,13 +162,17 @@ impl<'a> Custodian<'a> {
         });
         match identity {
             Some(identity) if handover.drawn => {
-                person.accept(&identity, &person.file(&format!("share-{id}.age"))).await;
+                person
+                    .accept(&identity, &person.file(&format!("share-{id}.age")))
+                    .await;
             }
             Some(identity) if named.is_some_and(|named| named.recipient.is_empty()) => {
                 person.join(&identity).await;
             }
             _ => {
-                let Some(send) = self.naming_share(status) else { return };
+                let Some(send) = self.naming_share(status) else {
+                    return;
+                };
                 let _busy = self.board.shared.custody.work_on(person.first_machine());
                 person.approve(&progress::digest(handover), &send).await;
             }
@@ -145,31 +181,56 @@ impl<'a> Custodian<'a> {
 
     /// Whether the handover waits for this custodian to join, to approve or to accept.
     fn has_duty(&self, handover: &Handover, status: &CustodyStatus) -> bool {
-        let named = handover.custodians.iter().find(|named| named.name == self.name);
+        let named = handover
+            .custodians
+            .iter()
+            .find(|named| named.name == self.name);
         if handover.drawn {
             return named.is_some_and(|named| !named.confirmed);
         }
-        if handover.custodians.iter().any(|named| named.recipient.is_empty()) {
+        if handover
+            .custodians
+            .iter()
+            .any(|named| named.recipient.is_empty())
+        {
             return named.is_some_and(|named| named.recipient.is_empty());
         }
-        self.is_custodian(status) && !progress::approvers(handover).iter().any(|name| name == self.name)
+        self.is_custodian(status)
+            && !progress::approvers(handover)
+                .iter()
+                .any(|name| name == self.name)
     }
 
     /// Returns the nodes that wait for this custodian's share. Some custodians forget that they have given it.
     fn in_need(&mut self, status: &CustodyStatus) -> Vec<Node> {
         let forgets = self.rng.random_ratio(1, 8);
         let lacks = |status: &CustodyStatus| {
-            let mut given = status.attempt.iter().flat_map(|attempt| &attempt.submitted_by);
+            let mut given = status
+                .attempt
+                .iter()
+                .flat_map(|attempt| &attempt.submitted_by);
             forgets || given.all(|name| name != self.name)
         };
-        let all = self.board.in_need().into_iter().filter(|(_, own)| self.is_custodian(status) && lacks(own));
-        all.map(|(machine, own)| Node { machine, id: own.node_id }).collect()
+        let all = self
+            .board
+            .in_need()
+            .into_iter()
+            .filter(|(_, own)| self.is_custodian(status) && lacks(own));
+        all.map(|(machine, own)| Node {
+            machine,
+            id: own.node_id,
+        })
+        .collect()
     }
 
     /// Returns a set whose share this custodian is told to destroy.
     fn old_set<'s>(&self, status: &'s CustodyStatus) -> Option<&'s OldSet> {
         let is_free = |old: &&OldSet| old.set_id != status.backup_set_id;
-        status.old_sets.iter().filter(is_free).find(|old| old.kept_by.iter().any(|name| name == self.name))
+        status
+            .old_sets
+            .iter()
+            .filter(is_free)
+            .find(|old| old.kept_by.iter().any(|name| name == self.name))
     }
 
     /// Returns true at one look in `looks`, for what can wait. After the last fault the nodes must become equal, so nobody does it then.
@@ -178,11 +239,18 @@ impl<'a> Custodian<'a> {
     }
 
     fn is_custodian(&self, status: &CustodyStatus) -> bool {
-        status.custodians.iter().any(|custodian| custodian.name == self.name)
+        status
+            .custodians
+            .iter()
+            .any(|custodian| custodian.name == self.name)
     }
 
     fn naming_share(&self, status: &CustodyStatus) -> Option<SendOptions> {
-        self.board.shared.folders.share_of(self.name, &status.set_id).map(naming)
+        self.board
+            .shared
+            .folders
+            .share_of(self.name, &status.set_id)
+            .map(naming)
     }
 }
 

@@ -20,8 +20,14 @@ const NAMES: [&str; 5] = ["alice", "bob", "carol", "dave", "erin"];
 pub(super) async fn run(shared: Shared, mut rng: ChaCha8Rng) {
     let board = &Board::new(&shared);
     let mut fork = || ChaCha8Rng::from_rng(&mut rng);
-    let watchers = join_all(shared.machines.iter().map(|machine| board.watch(machine.id, fork())));
-    let custodians = join_all(NAMES.map(|name| Box::pin(Custodian::new(board, name, fork()).run())));
+    let watchers = join_all(
+        shared
+            .machines
+            .iter()
+            .map(|machine| board.watch(machine.id, fork())),
+    );
+    let custodians =
+        join_all(NAMES.map(|name| Box::pin(Custodian::new(board, name, fork()).run())));
     let administrator = Box::pin(Administrator::new(board, fork()).run());
     let founding = Box::pin(administrator::grant_roles(board, fork()));
     join4(watchers, custodians, administrator, founding).await;
