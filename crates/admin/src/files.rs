@@ -41,10 +41,13 @@ pub fn write_new(path: &Path, bytes: &[u8]) -> Result<(), Error> {
 /// Replaces a file, or makes it, mode 0600. After a crash, it is either the old or the new file.
 pub fn replace(path: &Path, bytes: &[u8]) -> Result<(), Error> {
     check_is_file(path)?;
-    let mut draft = path.as_os_str().to_owned();
-    draft.push(".new");
+    let draft = conclave_pki::files::draft_of(path);
     drop(fs::remove_file(&draft));
-    write_new(Path::new(&draft), bytes)?;
+    let mut written = write_new(&draft, bytes);
+    if let Err(Error::File { path: named, .. }) = &mut written {
+        path.clone_into(named);
+    }
+    written?;
     let renamed =
         fs::rename(&draft, path).and_then(|()| File::open(path.with_file_name("."))?.sync_all());
     renamed.map_err(Error::file("write", path))
@@ -123,6 +126,18 @@ pub fn check_is_file(path: &Path) -> Result<(), Error> {
 mod tests {
     use super::*;
     use std::os::unix::fs::PermissionsExt as _;
+
+    #[test]
+    fn a_replacement_leaves_the_files_beside_it_alone() {
+        let dir = tempfile::tempdir().unwrap();
+        let [share, neighbour] = ["share", "share.new"].map(|name| dir.path().join(name));
+        fs::write(&neighbour, "the only copy").unwrap();
+        replace(&share, b"one").unwrap();
+        rewrite(&share, "two").unwrap();
+        assert_eq!(fs::read(&share).unwrap(), b"two");
+        assert_eq!(fs::read(&neighbour).unwrap(), b"the only copy");
+        assert_eq!(fs::read_dir(&dir).unwrap().count(), 2);
+    }
 
     #[test]
     fn new_files_are_private_and_never_overwrite() {

@@ -169,7 +169,7 @@ mod tests {
     fn an_interrupted_write_does_not_block_the_share() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("share.age");
-        std::fs::write(files::with_ending(&path, ".new"), b"fir").unwrap();
+        std::fs::write(conclave_pki::files::draft_of(&path), b"fir").unwrap();
         keep(b"first", &path).unwrap();
         assert_eq!(std::fs::read(&path).unwrap(), b"first");
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
