@@ -3,7 +3,7 @@
 use super::binaries::binary;
 use super::poll::until_in;
 use anyhow::{Context as _, Result, bail};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{Read as _, Seek as _, SeekFrom};
@@ -206,8 +206,12 @@ impl Node {
         Ok(())
     }
 
+    /// Stops the process, and returns when all its threads have stopped. On a busy machine, they run on after the signal was sent.
     pub fn freeze(&self) -> Result<()> {
-        self.signal(Signal::STOP)
+        self.signal(Signal::STOP)?;
+        let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+        waitid(WaitId::Pid(self.process_id()?), options)?;
+        Ok(())
     }
 
     pub fn thaw(&self) -> Result<()> {
@@ -228,8 +232,11 @@ impl Node {
     }
 
     fn signal(&self, signal: Signal) -> Result<()> {
-        let pid = Pid::from_raw(i32::try_from(self.pid()?)?).context("a process id")?;
-        Ok(kill_process(pid, signal)?)
+        Ok(kill_process(self.process_id()?, signal)?)
+    }
+
+    fn process_id(&self) -> Result<Pid> {
+        Pid::from_raw(i32::try_from(self.pid()?)?).context("a process id")
     }
 
     fn command(&self, task: Option<&str>) -> Result<Command> {

@@ -1,6 +1,7 @@
 """Programs in the background, and waiting for them."""
 
 import atexit
+import os
 import re
 import shlex
 import signal
@@ -63,7 +64,10 @@ class Process:
         return self.said
 
     def pause(self) -> None:
+        """Returns when all threads have stopped. On a busy machine, they run on after the signal was sent."""
         self.child.send_signal(signal.SIGSTOP)
+        if self.child.returncode is None:
+            os.waitid(os.P_PID, self.child.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def resume(self) -> None:
         self.child.send_signal(signal.SIGCONT)
