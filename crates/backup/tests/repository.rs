@@ -464,6 +464,7 @@ fn three_backups(location: &str) -> (Cluster, [String; 3]) {
         operation: AuditOperation::DeactivateKey.as_str().to_owned(),
         outcome: AuditOutcome::Allowed.into(),
         key: "a/b".to_owned(),
+        key_id: vec![1; 16],
         detail: "ACTIVE -> DEACTIVATED".to_owned(),
         ..AuditRecord::default()
     };

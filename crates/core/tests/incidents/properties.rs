@@ -35,12 +35,12 @@ fn an_update_sets_some_properties_and_removes_the_empty_ones() {
     cluster.must("root", creation(&[("a", "1"), ("b", "2"), ("c", "3")]));
     cluster.must("root", update(&[("a", "4"), ("b", "")]));
     assert_eq!(properties(&cluster), pairs(&[("a", "4"), ("c", "3")]));
+    cluster.check_reload();
     let leaves = cluster.leaves();
     let [record, whole] = leaves.last_chunk().unwrap();
     assert_eq!(whole.operation, "UpdateKey");
     assert_eq!(record.operation, "UpdateKeyProperties");
     assert_eq!(record.detail, r#"a=4, b="""#);
-    cluster.check_reload();
 }
 
 #[test]
