@@ -80,7 +80,8 @@ def sources(released: set[str]) -> Iterator[str]:
         if "server" not in parts and "json!" in text:
             yield from (member + (a or b) for a, b in re.findall(r'"(\w+)": |\["(\w+)"\] =', text))
         yield from (member + name for name in declared_members(text))
-        if "serde_json" in text and "Serialize" in text:
+        # The command line prints the outcomes of procedures.
+        if ("serde_json" in text or "admin" in parts) and "Serialize" in text:
             words.update(re.findall(r"(\w+): ", text))
     # A member may have become the field of a struct.
     yield from released & {member + it for it in words}
