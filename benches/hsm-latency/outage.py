@@ -46,9 +46,7 @@ def outage(cluster: Cluster, tokens: Sequence[SoftHsm], ciphertext: bytes, secon
 def measure(folder: Path, stack: ExitStack, options: argparse.Namespace) -> None:
     kind, protection = (SoftHsm, "hsm") if options.hsm_keys else (Remote, "software")
     tokens = [stack.enter_context(kind(folder / f"token{number}")) for number in range(3)]
-    cluster = stack.enter_context(Cluster(folder / "cluster", tokens))
-    if options.tls_key and not all(node.move_tls_key_to_hsm() for node in cluster.nodes):
-        raise Failed("the HSM makes no TLS key")
+    cluster = stack.enter_context(Cluster(folder / "cluster", tokens, has_tls_keys_in_hsm=options.tls_key))
     cluster.start()
     cluster.hold_ceremony()
     cluster(f"key create {KEY} --protection {protection}")

@@ -36,7 +36,6 @@ def spread(cluster: Site, layout: Layout, round_trip_s: float) -> None:
             if other_site != site:
                 text = text.replace(other.peer, address)
         node.config.write_text(text)
-    cluster.format()
 
 
 def lead_from_a(cluster: Site) -> None:

@@ -1,6 +1,5 @@
 """A cluster whose nodes are processes, each with its own SoftHSM. The drill and the comparison of layouts use it."""
 
-import shutil
 import signal
 import sys
 from contextlib import ExitStack
@@ -17,7 +16,7 @@ KEYRING = "app"
 
 
 class Site:
-    """Its nodes are formatted, and do not run yet. `site("key list")` runs a command as its administrator, and returns the JSON."""
+    """Its nodes are enrolled, and do not run yet. `site("key list")` runs a command as its administrator, and returns the JSON."""
 
     def __init__(self, stack: ExitStack, folder: Path, nodes: int) -> None:
         folder.mkdir()
@@ -26,8 +25,7 @@ class Site:
         self.nodes, self.ca = self.cluster.nodes, self.folder / "ca.pem"
         self.web, self.kmip = ([free_address() for _ in self.nodes] for _ in range(2))
         for node, web, kmip in zip(self.nodes, self.web, self.kmip, strict=True):
-            node.settings = f"[web]\nlisten = '{web}'\ndoors = ['vault']\n[kmip]\nlisten = '{kmip}'\nallow_tls_1_2 = true\n"
-            node.use_tls_key(f"{node.name}.key")
+            node.add_settings(f"[web]\nlisten = '{web}'\ndoors = ['vault']\n[kmip]\nlisten = '{kmip}'\nallow_tls_1_2 = true")
         self.cluster.certify("app", f"URI:conclave://{self.cluster.id}/principal/app", f"{NEW_KEY} -keyout app.key")
 
     def __call__(self, line: str, who: str = "admin") -> Any:
@@ -37,12 +35,6 @@ class Site:
         """Each custodian runs the command once."""
         for who in CUSTODIANS:
             self(f"{line} --share shares/{who}/share.age --identity {who}.id", who)
-
-    def format(self) -> None:
-        """After a change of the members in the configuration."""
-        for node in self.nodes:
-            shutil.rmtree(self.folder / node.name)
-            node.conclaved("format", check=True)
 
     def open(self) -> None:
         """Starts the nodes for the first time, and unseals them."""

@@ -23,6 +23,6 @@ class Case(unittest.TestCase):
         self.addCleanup(token.kill_servers)
         return token
 
-    def cluster(self, *tokens: Token, settings: str = "") -> Cluster:
+    def cluster(self, *tokens: Token, settings: str = "", has_tls_keys_in_hsm: bool = False) -> Cluster:
         """Use it in a `with`, so that a failure shows the logs."""
-        return Cluster(self.folder / str(next(self.numbers)), tokens, settings)
+        return Cluster(self.folder / str(next(self.numbers)), tokens, settings, has_tls_keys_in_hsm)

@@ -1,7 +1,4 @@
-"""Plans a cluster on given tokens, and runs its nodes.
-
-The nodes are formatted and certified by hand: `conclaved enrol` would refuse the faulty devices that these tests need.
-"""
+"""Sets a cluster up on given tokens by `plan`, `enrol` and `admit`, and runs its nodes."""
 
 import secrets
 from collections.abc import Sequence
@@ -9,7 +6,7 @@ from pathlib import Path
 from typing import Self
 
 import harness
-from harness import Done, Process, documents, plan, run, until
+from harness import Done, Process, admit, documents, plan, run, until
 
 from .tokens import Token
 
@@ -19,41 +16,48 @@ NEW_KEY = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
 
 
 class Node(harness.Node):
-    def __init__(self, cluster: "Cluster", number: int, token: Token, settings: str) -> None:
+    def __init__(self, cluster: "Cluster", number: int, token: Token) -> None:
         super().__init__(f"node{number}", cluster.folder / f"node{number}.toml", token.variables)
-        self.cluster, self.number, self.token, self.settings = cluster, number, token, settings
+        self.cluster, self.number, self.token = cluster, number, token
         self.pin_file = cluster.folder / f"{self.name}.pin"
-        self.invitation = cluster.folder / f"invitations/{self.name}.invitation"
+        self.pin_file.touch(mode=0o600)
+        self.pin_file.write_text(token.pin)
+        self.tls = cluster.folder / self.name / "tls"
 
     @property
     def names(self) -> str:
         return f"URI:conclave://{self.cluster.id}/node/{self.number},IP:127.0.0.1"
 
-    def use_tls_key(self, key: str) -> None:
-        files = {"data_dir": self.name, "ca": "ca.pem", "cert": f"{self.name}.pem", "key": key, "pin_file": self.pin_file.name}
-        token = {"module": str(self.token.module), "token": self.token.label}
-        self.configure(self.invitation, files | token | {"format": "text"}, self.settings)
+    @property
+    def token_settings(self) -> dict[str, str]:
+        return {"module": str(self.token.module), "token": self.token.label, "pin_file": self.pin_file.name}
 
     def conclaved(self, line: str, check: bool = False) -> Done:
         return run(f"conclaved {line} --config {self.name}.toml", folder=self.cluster.folder, variables=self.token.variables, check=check)
 
     def move_tls_key_to_hsm(self) -> bool:
-        """For a stopped node. If the HSM makes no such key, the node keeps its file."""
-        self.use_tls_key(f"hsm:{self.name}")
+        """For a stopped node that has its certificate. If the HSM makes no such key, the node keeps its file."""
+        file = self.tls / "key.pem"
+        self.change_settings({"key": f"hsm:{self.name}"})
         request = self.conclaved("certificate-request")
         if request.returncode != 0:
             with self.log.open("ab") as log:
                 log.write(request.stderr)
-            self.use_tls_key(f"{self.name}.key")
+            self.change_settings({"key": str(file)})
             return False
         (self.cluster.folder / f"{self.name}.csr").write_bytes(request.stdout)
         self.cluster.certify(self.name, self.names, f"-in {self.name}.csr")
-        (self.cluster.folder / f"{self.name}.key").unlink()
+        (self.cluster.folder / f"{self.name}.pem").replace(self.tls / "cert.pem")
+        file.unlink()
         return True
 
     def start(self) -> Process:
-        """Returns when the node answers."""
-        return super().start().until(self.state, "it answers")
+        """Returns when the node answers, or waits for its certificate."""
+        process = super().start()
+        return process if self.is_waiting() else process.until(self.state, "it answers")
+
+    def is_waiting(self) -> bool:
+        return (self.tls / "request.pem").exists() and not (self.tls / "cert.pem").exists()
 
     def restart(self) -> None:
         self.process.stop()
@@ -79,27 +83,28 @@ class Node(harness.Node):
         self.cluster(f"access add 'allow admin user on k{secrets.token_hex(4)}' --endpoint {self.api}")
         return all(self.state("60s") == "sealed" for _ in range(20))
 
+    def wait_for_ceremony(self) -> None:
+        """A node that lags knows no set of shares yet, and so gets no share."""
+        until(lambda: self.state() in ("sealed", "unsealed"), f"{self.name} knows of the ceremony")
+
     def wait_until_unsealed(self) -> None:
         until(lambda: self.state() == "unsealed", f"{self.name} is unsealed")
 
 
 class Cluster:
-    """One formatted node for each token. `with` kills the nodes, and adds the ends of their logs to an exception."""
+    """One enrolled node for each token. `with` kills the nodes, and adds the ends of their logs to an exception."""
 
-    def __init__(self, folder: Path, tokens: Sequence[Token], settings: str = "") -> None:
+    def __init__(self, folder: Path, tokens: Sequence[Token], settings: str = "", has_tls_keys_in_hsm: bool = False) -> None:
         """`settings` are further lines for `[hsm]`."""
         folder.mkdir(mode=0o700)
         self.folder = folder
-        self.nodes = [Node(self, number, token, settings) for number, token in enumerate(tokens, 1)]
+        self.nodes = [Node(self, number, token) for number, token in enumerate(tokens, 1)]
         self.id = plan(folder, self.nodes, f"--admin admin --custodian {','.join(CUSTODIANS)} --hsm softhsm --auto-unseal")
         for who in ("admin", *CUSTODIANS):
             self.certify(who, f"URI:conclave://{self.id}/principal/{who}", f"{NEW_KEY} -keyout {who}.key")
         for node in self.nodes:
-            self.certify(node.name, node.names, f"{NEW_KEY} -keyout {node.name}.key")
-            node.pin_file.touch(mode=0o600)
-            node.pin_file.write_text(node.token.pin)
-            node.use_tls_key(f"{node.name}.key")
-            node.conclaved("format", check=True)
+            options = f"--data-dir {node.name}" + ("" if has_tls_keys_in_hsm else " --tls-key-in-file")
+            node.enrol(options, node.token_settings | {"format": "text"}, settings)
 
     def __enter__(self) -> Self:
         return self
@@ -130,6 +135,10 @@ class Cluster:
         """One node after the other, because SoftHSM can lose a token if two processes log in at once."""
         for node in self.nodes:
             node.start()
+        if any(node.is_waiting() for node in self.nodes):
+            admit(self.folder)
+            for node in self.nodes:
+                node.process.until(node.state, "it answers")
         self("access list")
 
     def hold_ceremony(self) -> None:
@@ -141,6 +150,8 @@ class Cluster:
             self(f"custody confirm --share shares/{who}/share.age --identity {who}.id", who=who)
         # The ceremony unseals only the node that holds it.
         if len(self.nodes) > 1:
+            for node in self.nodes:
+                node.wait_for_ceremony()
             for who in CUSTODIANS:
                 self(f"custody unseal --share shares/{who}/share.age --identity {who}.id", who=who)
         self("access add 'allow admin user on *'")

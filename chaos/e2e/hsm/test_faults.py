@@ -15,8 +15,8 @@ LUNAS_KEY_WRAP = "without CKM_AES_KEY_WRAP CKM_AES_KEY_WRAP_PAD\nalias 0x8000017
 
 class Faults(Case):
     @contextmanager
-    def unsealed(self, *tokens, settings=""):
-        with self.cluster(*tokens, settings=settings) as cluster:
+    def unsealed(self, *tokens, **options):
+        with self.cluster(*tokens, **options) as cluster:
             cluster.start()
             cluster.hold_ceremony()
             yield cluster
@@ -47,13 +47,8 @@ class Mixed(Faults):
 class Away(Faults):
     def test_a_network_hsm_comes_back(self):
         # p11-kit passes no AES key wrap on, so there are no HSM keys. With the TLS key in the HSM, each call needs the HSM.
-        token = self.token(Remote)
-        with self.cluster(token) as cluster:
-            node = cluster.nodes[0]
-            self.assertTrue(node.move_tls_key_to_hsm())
-            cluster.start()
-            cluster.hold_ceremony()
-            self.loses_and_finds(node, "software")
+        with self.unsealed(self.token(Remote), has_tls_keys_in_hsm=True) as cluster:
+            self.loses_and_finds(cluster.nodes[0], "software")
 
     def test_a_token_with_hsm_keys_comes_back(self):
         with self.unsealed(self.token(SoftHsm)) as cluster:
@@ -99,10 +94,10 @@ class Pin(Faults):
     def test_a_wrong_pin_is_tried_once(self):
         token = self.token(Imitation)
         with self.cluster(token) as cluster:
-            node = cluster.nodes[0]
+            node, logins = cluster.nodes[0], token.count("login")
             node.pin_file.write_text("Wrong-1234")
             self.assertEqual([node.conclaved("").returncode for _ in range(3)], [WRONG_PIN] * 3)
-            self.assertEqual(token.count("login"), 1)
+            self.assertEqual(token.count("login"), logins + 1)
             node.pin_file.write_text(token.pin)
             cluster.start()
             cluster.hold_ceremony()
@@ -110,15 +105,15 @@ class Pin(Faults):
 
 class Small(Faults):
     def serves_40_keys(self, token, settings=""):
+        """Returns how often the device was full meanwhile."""
         with self.unsealed(token, settings=settings) as cluster:
-            node = cluster.nodes[0]
+            node, before = cluster.nodes[0], token.count("full")
             ciphertexts = [self.new_ciphertext(node, f"a/k{number}") for number in range(40)]
             self.assertEqual([node.opens(it) for it in ciphertexts], [True] * 40)
+            return token.count("full") - before
 
     def test_a_full_device_makes_room(self):
-        token = self.token(Imitation, None, "keys 20")
-        self.serves_40_keys(token)
-        self.assertGreater(token.count("full"), 0)
+        self.assertGreater(self.serves_40_keys(self.token(Imitation, None, "keys 20")), 0)
 
     @slow
     def test_keys_max_keeps_a_device_from_filling(self):
@@ -127,11 +122,8 @@ class Small(Faults):
         self.assertEqual(token.count("full"), 0)
 
     def test_one_session_is_enough(self):
-        with self.cluster(self.token(Imitation, None, "sessions 1")) as cluster:
+        with self.unsealed(self.token(Imitation, None, "sessions 1"), has_tls_keys_in_hsm=True) as cluster:
             node = cluster.nodes[0]
-            self.assertTrue(node.move_tls_key_to_hsm())
-            cluster.start()
-            cluster.hold_ceremony()
             ciphertexts = [self.new_ciphertext(node, f"a/{it}", it) for it in ("hsm", "software")]
             node.restart()
             node.wait_until_unsealed()
@@ -144,7 +136,7 @@ class NetHsm(Faults):
         with self.unsealed(token) as cluster:
             node = cluster.nodes[0]
             self.assertTrue(node.opens(self.new_ciphertext(node, "a/k", "software")))
-            self.assertEqual(token.count("pair"), 0)
+            self.assertEqual(token.count("pair"), 1, "only `enrol` makes a pair, to try a TLS key")
 
     @slow
     def test_a_pair_that_ends_together_seals(self):
@@ -165,9 +157,9 @@ class Luna(Faults):
 class Slow(Faults):
     def test_check_says_what_rate_to_expect(self):
         delays = "takes-us C_SignInit CKM_ECDSA 25000\ntakes-us C_SignInit CKM_SHA256_HMAC 12500"
-        with self.cluster(self.token(Imitation, None, f"{delays}\nwithout CKM_RSA_PKCS_KEY_PAIR_GEN")) as cluster:
+        token = self.token(Imitation, None, f"{delays}\nwithout CKM_RSA_PKCS_KEY_PAIR_GEN")
+        with self.cluster(token, has_tls_keys_in_hsm=True) as cluster:
             node = cluster.nodes[0]
-            self.assertTrue(node.move_tls_key_to_hsm())
             report = json.loads(node.conclaved("check --output json", check=True).stdout)
             # A busy machine only lowers the rates.
             for what, most in {"connections": 40, "signatures": 40, "encryptions": 80}.items():
@@ -178,11 +170,8 @@ class Slow(Faults):
 
     @slow
     def test_callers_who_come_at_once_are_all_served(self):
-        with self.cluster(self.token(Imitation, "smartcard-hsm")) as cluster:
+        with self.unsealed(self.token(Imitation, "smartcard-hsm"), has_tls_keys_in_hsm=True) as cluster:
             node = cluster.nodes[0]
-            self.assertTrue(node.move_tls_key_to_hsm())
-            cluster.start()
-            cluster.hold_ceremony()
             ciphertext = self.new_ciphertext(node, "a/k", "software")
             with ThreadPoolExecutor(24) as callers:
                 self.assertEqual(list(callers.map(node.opens, [ciphertext] * 24)), [True] * 24)

@@ -22,8 +22,7 @@ class Site:
         addresses = [free_address() for _ in self.nodes]
         self.web = ",".join(addresses)
         for node, address in zip(self.nodes, addresses, strict=True):
-            node.settings = f"[web]\nlisten = '{address}'\n"
-            node.use_tls_key(f"{node.name}.key")
+            node.add_settings(f"[web]\nlisten = '{address}'")
         cluster.start()
         cluster.hold_ceremony()
 
@@ -180,13 +179,13 @@ class Sites(Case):
         for site in self.north, south:
             site.nodes[0].kill()
 
-        node = Node(south.cluster, 2, self.token(SoftHsm), "")
-        node.invitation, south.nodes[0] = south.nodes[0].invitation, node
-        node.pin_file.touch(mode=0o600)
-        node.pin_file.write_text(node.token.pin)
-        node.use_tls_key("node2.key")
-        sections = node.config.read_text().partition("[tls]")[2]
-        node.config.write_text(f"[cluster]\nid = '{south.cluster.id}'\nmay_be_alone = true\n[node]\ndata_dir = 'node2'\n[tls]{sections}")
+        # By hand, as the manual says for a restore without a plan.
+        node = Node(south.cluster, 2, self.token(SoftHsm))
+        hsm = south.nodes[0].config.read_text().partition("[hsm]")[2]
+        south.nodes[0] = node
+        own = "[node]\ndata_dir = 'node2'\n[tls]\nca = 'ca.pem'\ncert = 'node2.pem'\nkey = 'node2.key'"
+        node.config.write_text(f"[cluster]\nid = '{south.cluster.id}'\nmay_be_alone = true\n{own}\n[hsm]{hsm}")
+        node.change_settings(node.token_settings)
         place = f"--name node2 --api {node.api} --peer {node.peer}"
         restored = node.conclaved(f"restore {place} --file backup --verifier-key {verifier_key} --accept-loss", check=True)
         node.number = int(re.findall(r"\b\d{11,}\b", restored.stderr.decode())[-1])
