@@ -2,6 +2,7 @@
 
 import secrets
 
+from harness import until
 from world import Machine, Person, World
 
 SIGNING = "[ca]\ndefault_ca = ours\n[ours]\ndatabase = index\ncrlnumber = number\ndefault_md = sha256\ndefault_crl_days = 30\n"
@@ -52,6 +53,8 @@ class ByHand:
             who("custody join --identity identity.txt")
         world.ops("custody init --threshold 2 --custodian alice --custodian bob --out shares")
         self.with_shares("confirm")
+        # A node that lags knows no set of shares yet, and so gets no share.
+        until(lambda: all(node.get("state") in ("sealed", "unsealed") for node in world.ops("custody status")["nodes"]))
         self.with_shares("unseal")
         world.first_key()
 
