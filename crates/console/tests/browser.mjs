@@ -10,6 +10,8 @@ import { run } from "./cluster.mjs";
 const require = createRequire(import.meta.url);
 const { chromium } = require("playwright-core");
 export const axe = require("axe-core");
+/** Only ends what hangs. */
+export const PATIENCE_MS = 120_000;
 
 /** The browser really trusts the certificate. If the test ignored errors of TLS, passkeys would work here, and not for people. */
 export async function launch(cluster) {
@@ -30,6 +32,7 @@ export class Person {
   /** Adds a passkey at the first node, and signs in there. */
   static async enrol(browser, cluster, name) {
     const it = Object.assign(new Person(), { name, context: await browser.newContext({ viewport: { width: 1120, height: 640 } }) });
+    it.context.setDefaultTimeout(PATIENCE_MS);
     it.page = await it.context.newPage();
     it.page.on("pageerror", (error) => it.faults.push(error.message));
     it.page.on("console", (message) => /Content Security Policy|Trusted/.test(message.text()) && it.faults.push(message.text()));

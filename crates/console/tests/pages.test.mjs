@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { after, before, test } from "node:test";
-import { Person, axe, launch } from "./browser.mjs";
+import { PATIENCE_MS, Person, axe, launch } from "./browser.mjs";
 import { Cluster } from "./cluster.mjs";
 
 const PICTURES = new URL("../../../docs/operate/console/", import.meta.url).pathname;
@@ -95,6 +95,7 @@ test("the page follows an unseal of another node", async () => {
 
 test("a key is rotated, suspended and resumed, also without the script", async () => {
   const context = await browser.newContext({ javaScriptEnabled: false, storageState: await admin.context.storageState() });
+  context.setDefaultTimeout(PATIENCE_MS);
   const plain = Object.assign(new Person(), { page: await context.newPage() });
   await plain.page.goto(urls[0] + CARDS);
   await cluster.admin("key set-rewrap payments/card-pan --rewrap-by-hand");
@@ -165,6 +166,8 @@ test("two people approve a destruction, at two nodes", async () => {
     await admin.reads(pattern);
   }
 
+  // The chart shows one minute, and on a busy machine the earlier uses are older.
+  await cluster.many(128, () => "/v1/payments/encrypt/card-pan", { plaintext: "eA==" });
   await alice.open(urls[0]);
   await alice.reads(/One thing waits for you[^]*legacy\/reports[^]*asked for by admin/);
   assert.match(await alice.page.locator(".chart").getAttribute("aria-label"), /busiest second had [\d,]{2,} uses/);

@@ -10,7 +10,8 @@ test("the console shows a region's lease, the root of its log, and a gap", async
   t.after(() => browser.close().then(() => cluster.stop()));
   await cluster.admin("region share demo region1 --lease 2s");
   const admin = await Person.enrol(browser, cluster, "admin");
-  await admin.reads(/region1\s+demo\s+\d/, "#regions");
+  // The lease begins after the command, and on a busy machine it can end between two renewals.
+  await admin.page.locator("#regions").getByRole("row", { name: /region1 demo \d/ }).waitFor();
 
   await cluster.admin("--profile region1-admin custody seal --all");
   await admin.page.locator("#regions").getByText("ended").waitFor();
