@@ -84,6 +84,9 @@ impl Command {
                 let levels = writes.iter().map(Write::since).chain(sharing);
                 levels.fold(Feature::SharedCreations.level(), Level::max)
             }
+            Body::BackupJob { job, .. } if job.later.is_some() => {
+                Feature::PlannedRepositories.level()
+            }
             Body::BackupJob { .. } => Feature::BackupJobs.level(),
             Body::Evict(_) => Feature::Tombstones.level(),
             Body::ShortenDestructions { .. } => Feature::ShortDestructions.level(),

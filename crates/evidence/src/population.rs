@@ -95,7 +95,7 @@ impl Population {
 
             Approve | WithdrawProposal | PermitExport => Self::Approvals,
 
-            TakeBackup | ConfirmBackup | ReadBackupIdentity | EraseBackups | RestoreCluster | UpgradeCluster => Self::Backups,
+            TakeBackup | ConfirmBackup | ReadBackupIdentity | EraseBackups | GiveUpRepository | RestoreCluster | UpgradeCluster => Self::Backups,
 
             CreateImportJob | UpdateKey | UpdateKeyLabels | UpdateKeyProperties | CreateAlias | UpdateAlias | DeleteAlias
             | ActivateDataKey | DeactivateDataKey | UpdateDataKeyLabels | RewrapDataKeys | RequestRewrap | SetRewrapPolicy

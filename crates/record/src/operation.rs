@@ -51,6 +51,7 @@ names! {
         // The cluster.
         FormCluster, CorrectTime, RaiseLevel, ForgetPersonalData, ConfirmArchive, ReloadConfiguration,
         TakeBackup, ConfirmBackup, ReadBackupIdentity, EraseBackups, RestoreCluster, ReinstateKey, UpgradeCluster, AdoptKey,
+        GiveUpRepository,
 
         /// Reserved for tests of upgrades. No node of a release writes it.
         SetKeyNote,

@@ -43,6 +43,8 @@ pub const WINDOW_BYTES: u32 = 256 * 1024;
 /// The ciphertexts of a batch are a little longer than its plaintexts.
 pub const RESPONSE_BYTES_MAX: usize = REQUEST_BYTES_MAX + 1024 * 1024;
 pub const BATCH_ITEMS_MAX: usize = 1_024;
+/// Versions that `all_versions` adds to one code. Each is a use with its own audit record.
+pub const OTHER_VERSIONS_MAX: usize = 64;
 /// For one call.
 pub const RANDOM_BYTES_MAX: u32 = 1_024;
 pub const DATA_KEY_BYTES: std::ops::RangeInclusive<u32> = 1..=1024;
@@ -318,6 +320,10 @@ pub(crate) const HANDSHAKE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 pub(crate) const CERTIFICATE_NOTE_MAX: Duration = Duration::from_secs(1);
 /// An older backup gives a warning. A daily schedule has an hour to spare.
 pub(crate) const BACKUP_AGE_MAX_MS: u64 = 25 * 3_600_000;
+/// While a job works, new key material may lack a backup for this long, and a look at the repository may be this old.
+pub(crate) const BACKUP_LAG_MAX_MS: u64 = 10 * 60_000;
+/// An erasure is overdue after its grace period again, within these bounds.
+pub(crate) const ERASURE_DELAY_MS: std::ops::RangeInclusive<u64> = 60_000..=3_600_000;
 /// How often a node compares its ports with its address.
 pub const PORTS_LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// For a connection to the new address of a member that moves.

@@ -10,6 +10,13 @@ pub(crate) fn timestamp(time: TimeMs) -> Timestamp {
     Timestamp { seconds, nanos }
 }
 
+/// `None` for a time before 1970, and for one that does not fit.
+pub(crate) fn time_ms(time: Timestamp) -> Option<TimeMs> {
+    let whole = u64::try_from(time.seconds).ok()?.checked_mul(1_000)?;
+    let rest = u64::try_from(time.nanos).ok()? / 1_000_000;
+    whole.checked_add(rest).map(TimeMs)
+}
+
 pub(crate) fn system_time(time: TimeMs) -> std::time::SystemTime {
     std::time::UNIX_EPOCH + std::time::Duration::from_millis(time.0)
 }

@@ -56,7 +56,7 @@ impl Handling {
             | ApproveRegion | LinkRegion | RemoveRegion | UnshareKeyring | RegionRoot | RegionErased | LeaseEnded | PromoteVersion
             | ReceiveKeyring | ApproveTakeover | ApproveHandBack | ApproveErasure | ApproveHome | UpdateKey
             | ProposePair | ApprovePair | SwitchOver
-            | FormCluster | ConfirmArchive | TakeBackup | ConfirmBackup | ReadBackupIdentity | EraseBackups
+            | FormCluster | ConfirmArchive | TakeBackup | ConfirmBackup | ReadBackupIdentity | EraseBackups | GiveUpRepository
             | RestoreCluster | ReinstateKey | UpgradeCluster | AdoptKey | ReloadConfiguration => Self::Nothing,
         }
     }

@@ -35,6 +35,8 @@ pub enum BackupStep {
     /// Recorded before the identities that open the backups leave the node.
     ReadIdentity,
     Erased(Box<RepositoryErasure>),
+    /// The cluster stops judging a planned repository, and old shares no longer stay for it.
+    GiveUp(Box<Destination>),
 }
 
 impl BackupStep {
@@ -66,15 +68,23 @@ impl BackupStep {
                     .detail(format!(
                         "{name}: all that was destroyed up to revision {through}{but}"
                     ))
-                    .needs(Feature::BackupJobs)
+                    .needs(done.feature())
             }
+            // Not the permission `backup`: a job must not be able to hide the loss of its repository.
+            Self::GiveUp(repository) => Descriptor::new(
+                Op::GiveUpRepository,
+                Permission::ManageMembers,
+                About::Scope(Scope::All),
+            )
+            .detail(repository.details())
+            .needs(Feature::PlannedRepositories),
         }
     }
 
     pub(crate) fn is_bounded(&self) -> bool {
         match self {
             Self::Take | Self::Confirm(_) | Self::ReadIdentity => true,
-            Self::TakeTo(to) => to.is_bounded(),
+            Self::TakeTo(to) | Self::GiveUp(to) => to.is_bounded(),
             Self::Erased(done) => done.is_bounded(),
         }
     }
@@ -116,6 +126,7 @@ impl Custodians {
             }
             BackupStep::ReadIdentity => {}
             BackupStep::Erased(done) => shared.note_repository_erased(entry, done),
+            BackupStep::GiveUp(repository) => shared.give_up_repository(Some(repository.id())),
             BackupStep::Confirm(new) => {
                 let newer = self
                     .succession

@@ -87,7 +87,7 @@ impl Custodians {
                     .ok_or_else(|| HandoverRefusal::NoCustodian(custodian.clone()))?;
                 self.succession.lost.insert(custodian.clone());
             }
-            HandoverStep::Discard { set } => self.discard(actor.principal()?, *set)?,
+            HandoverStep::Discard { set } => self.discard(shared, actor.principal()?, *set)?,
         }
         self.save_succession(shared);
         Ok(())
@@ -123,13 +123,21 @@ impl Custodians {
         Ok(())
     }
 
-    fn discard(&mut self, name: &PrincipalName, set: SetId) -> Result<(), HandoverRefusal> {
+    fn discard(
+        &mut self,
+        shared: &Shared,
+        name: &PrincipalName,
+        set: SetId,
+    ) -> Result<(), HandoverRefusal> {
         let mut sets = self.succession.old_sets.iter_mut();
         let own = sets
             .find(|it| it.set == set)
             .and_then(|it| it.discarded.get_mut(name));
         let own = own.ok_or(HandoverRefusal::NoOldShare(set))?;
-        if self.succession.backup.is_some_and(|it| it.set == set) {
+        let planned = shared.places.jobs().planned().values();
+        let newest = planned.map(|repository| repository.look.newest);
+        let mut newest = newest.chain([self.succession.backup]).flatten();
+        if newest.any(|backup| backup.set == set) {
             return Err(HandoverRefusal::BackupNeedsSet);
         }
         *own = true;

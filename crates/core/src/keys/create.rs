@@ -9,7 +9,7 @@ use super::sharing::check_shareable;
 use crate::algorithm::{Algorithm, Protection, Purpose};
 use crate::codec::Later;
 use crate::context::Labels;
-use crate::custody::Custodians;
+use crate::custody::{Backup, Custodians};
 use crate::descriptor::Descriptor;
 use crate::entry::Entry;
 use crate::ids::{KeyId, SetId, TimeMs, VersionNumber};
@@ -243,6 +243,21 @@ impl Keys {
     /// The key versions that the newest confirmed backup lacks.
     pub fn versions_without_backup(&self) -> u64 {
         self.versions_without_backup
+    }
+
+    /// Counts the key versions and the registered data keys that were made before `until`, and that this backup lacks.
+    pub fn missing_in(&self, backup: Backup, until: TimeMs) -> (u64, u64) {
+        let has_all = (self.versions_without_backup, self.data_keys_without_backup) == (0, 0);
+        if until <= backup.time || (has_all && backup.index >= self.backup.index) {
+            return (0, 0);
+        }
+        let own = self.by_name.values().filter(|key| !key.info.is_of_home());
+        let versions = own.flat_map(|key| key.versions.iter());
+        let versions = versions.filter(|(_, new)| (backup.time..until).contains(&new.created_at));
+        let data_keys = self.registered.by_id().values();
+        let data_keys =
+            data_keys.filter(|new| new.created_at < until && self.is_after(new, backup));
+        (versions.count() as u64, data_keys.count() as u64)
     }
 
     pub(crate) fn count_without_backup(&mut self, custodians: &Custodians) {

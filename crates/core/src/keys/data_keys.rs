@@ -5,6 +5,7 @@ use super::data_key::DataKey;
 use crate::access::Access;
 use crate::audit::Note;
 use crate::codec;
+use crate::custody::Backup;
 use crate::entry::Entry;
 use crate::erasure::Spent;
 use crate::ids::{DataKeyId, KeyId, VersionNumber};
@@ -184,11 +185,15 @@ impl Keys {
         self.data_keys_without_backup
     }
 
-    /// 1 or 0. The time alone would be wrong after a correction, and the revision alone after a change of labels.
-    pub(super) fn lacks_backup(&self, it: &DataKey) -> u64 {
-        let is_new = it.created_at >= self.backup.time && it.revision.0 > self.backup.index.0;
-        let is_own = || self.by_id(it.key).is_some_and(|key| !key.info.is_of_home());
-        (is_new && is_own()).into()
+    /// 1 or 0.
+    pub(super) fn lacks_backup(&self, data_key: &DataKey) -> u64 {
+        self.is_after(data_key, self.backup).into()
+    }
+
+    /// The time alone would be wrong after a correction, and the revision alone after a change of labels.
+    pub(super) fn is_after(&self, data_key: &DataKey, backup: Backup) -> bool {
+        let is_new = data_key.created_at >= backup.time && data_key.revision.0 > backup.index.0;
+        is_new && (self.by_id(data_key.key)).is_some_and(|key| !key.info.is_of_home())
     }
 
     pub(crate) fn delete_data_key(

@@ -48,21 +48,6 @@ impl Keys {
         })
     }
 
-    /// The destruction of the material in this row of an older backup. `None` if the row has none, or if it is not destroyed.
-    pub fn destruction_of_row(&self, name: &[u8], row: &[u8]) -> Option<&Destruction> {
-        let (id, number) = version_of(name)?;
-        let key = self.by_id(id)?;
-        let now = key.versions.get(number).filter(|it| is_destroyed(it));
-        let whole = key.info.destruction.as_deref();
-        let whole = whole.filter(|it| it.done.is_some());
-        now.map(drop).or(whole.map(drop))?;
-        let then: KeyVersion = codec::decode(row).ok()?;
-        then.wrapped?;
-        // After a restore with missing records, a newer version can have the number of a lost one.
-        let same = now.filter(|it| it.created_at <= then.created_at);
-        same.and_then(|it| it.destruction.as_deref()).or(whole)
-    }
-
     /// The erased versions that are not destroyed in this state.
     pub fn erased_too_early<'a>(
         &'a self,

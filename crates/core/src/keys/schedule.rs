@@ -3,7 +3,7 @@
 
 use super::key::Key;
 use crate::algorithm::Purpose;
-use crate::ids::{TimeMs, VersionNumber};
+use crate::ids::{Revision, TimeMs, VersionNumber};
 use crate::lifecycle::KeyState;
 use crate::limits::WORN_USES;
 use crate::names::KeyName;
@@ -32,6 +32,8 @@ pub(super) enum Due {
     Publication,
     /// The whole key is destroyed since this date, and may become a tombstone.
     Eviction,
+    /// The key or a version was destroyed at this revision and date, so backups must lose it.
+    Erasure(Revision),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -46,6 +48,7 @@ pub(super) struct Schedule {
     signing: BTreeSet<KeyName>,
     destroyed: BTreeSet<(TimeMs, KeyName)>,
     destructions: BTreeSet<(TimeMs, KeyName, Option<VersionNumber>)>,
+    erasures: BTreeSet<(Revision, TimeMs, KeyName)>,
 }
 
 fn dates(key: &Key) -> impl Iterator<Item = (Due, TimeMs)> {
@@ -57,6 +60,9 @@ fn dates(key: &Key) -> impl Iterator<Item = (Due, TimeMs)> {
     let versions = key.versions.iter();
     let versions = versions.map(|(number, it)| (Some(number), it.state, &it.destruction));
     let destructions = std::iter::once(whole).chain(versions);
+    let erasures = key.versions.iter().map(|(_, version)| &version.destruction);
+    let erasures = erasures.chain([&key.info.destruction]).flatten();
+    let erasures = erasures.filter_map(|end| Some((Due::Erasure(end.done?.revision), end.at)));
     let destructions = destructions.filter_map(|(version, state, destruction)| {
         let waits = state == KeyState::DestroyScheduled;
         let destruction = destruction.as_ref().filter(|_| waits)?;
@@ -85,6 +91,7 @@ fn dates(key: &Key) -> impl Iterator<Item = (Due, TimeMs)> {
     let signs =
         key.info.algorithm.purpose() == Purpose::Sign && (waits || key.info.state.processes());
     all.filter(|_| !key.info.is_of_home())
+        .chain(erasures)
         .chain(is_worn.then_some((Due::Wear, TimeMs(0))))
         .chain(signs.then_some((Due::Publication, TimeMs(0))))
 }
@@ -102,6 +109,7 @@ impl Schedule {
                 Due::Wear => self.worn.insert(name()),
                 Due::Publication => self.signing.insert(name()),
                 Due::Eviction => self.destroyed.insert((at, name())),
+                Due::Erasure(revision) => self.erasures.insert((revision, at, name())),
                 Due::LoanEnd => self.loans.insert((at, name())),
                 Due::Destruction(version) => self.destructions.insert((at, name(), version)),
             };
@@ -121,10 +129,22 @@ impl Schedule {
                 Due::Wear => self.worn.remove(&name()),
                 Due::Publication => self.signing.remove(&name()),
                 Due::Eviction => self.destroyed.remove(&(at, name())),
+                Due::Erasure(revision) => self.erasures.remove(&(revision, at, name())),
                 Due::LoanEnd => self.loans.remove(&(at, name())),
                 Due::Destruction(version) => self.destructions.remove(&(at, name(), version)),
             };
         }
+    }
+
+    pub(super) fn next_destruction(&self, after: Revision) -> Option<TimeMs> {
+        let (.., any_name) = self.erasures.first()?;
+        // One revision can have many names, but the time 0 comes before all of them.
+        let start = (
+            Revision(after.0.checked_add(1)?),
+            TimeMs(0),
+            any_name.clone(),
+        );
+        self.erasures.range(start..).next().map(|(_, at, _)| *at)
     }
 
     pub(super) fn activations(&self, now: TimeMs) -> impl Iterator<Item = &KeyName> {

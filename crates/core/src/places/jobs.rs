@@ -1,6 +1,7 @@
 //! [`BackupJobs`]: the backup schedules that run now, and which of them writes each repository (docs/adr/0073).
 
 use super::is_plain;
+use super::planned::{Look, PlannedRepository};
 use crate::codec::Later;
 use crate::ids::{JobId, PlaceId, TimeMs};
 use crate::limits::{
@@ -27,7 +28,8 @@ pub struct BackupJob {
     pub erases_after_ms: Option<u64>,
     /// The job counts as gone if it is silent for this long.
     pub lease_ms: u64,
-    pub later: Later<()>,
+    /// Only from the job that works.
+    pub later: Later<Option<Look>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +39,12 @@ pub struct BackupJobs {
     shared: BTreeSet<PlaceId>,
     /// The end of the last lease.
     until: TimeMs,
+    later: Later<FifthJobsFields>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct FifthJobsFields {
+    planned: BTreeMap<PlaceId, PlannedRepository>,
     later: Later<()>,
 }
 
@@ -53,6 +61,7 @@ impl BackupJob {
             && is_plain(&self.place, PLACE_NAME_BYTES_MAX)
             && is_plain(&self.problem, BACKUP_PROBLEM_BYTES_MAX)
             && BACKUP_JOB_LEASE_MS.contains(&self.lease_ms)
+            && self.later.0.as_ref().is_none_or(Look::is_bounded)
     }
 }
 
@@ -60,6 +69,10 @@ impl BackupJobs {
     pub fn running(&self, now: TimeMs) -> impl Iterator<Item = &BackupJob> {
         let all = self.running.values();
         all.filter(move |it| it.is_alive(now)).map(|it| &it.job)
+    }
+
+    pub fn planned(&self) -> &BTreeMap<PlaceId, PlannedRepository> {
+        &self.later.planned
     }
 
     /// When the last job counted as running. 0 if there never was one.
@@ -80,7 +93,8 @@ impl BackupJobs {
     }
 
     /// Returns whether the job may work. A failing job keeps the turn for one lease, and then the next job tries.
-    pub(crate) fn renew(&mut self, id: JobId, job: BackupJob, now: TimeMs) -> bool {
+    pub(crate) fn renew(&mut self, id: JobId, mut job: BackupJob, now: TimeMs) -> bool {
+        let look = job.later.0.take();
         self.running.retain(|_, it| it.is_alive(now));
         let earlier = self.running.remove(&id);
         if self.running.len() >= BACKUP_JOBS_MAX {
@@ -104,6 +118,7 @@ impl BackupJobs {
         }
         turn_since = turn_since.or(is_free.then_some(now));
         let may_work = turn_since.is_some() || !job.takes_turns;
+        self.note_look(&job, look, now);
         let seen = now;
         self.running.insert(
             id,
@@ -118,6 +133,32 @@ impl BackupJobs {
         self.shared
             .retain(|id| all().any(|it| it.job.repository == Some(*id)));
         may_work
+    }
+
+    /// Forgets a planned repository, or all of them.
+    pub(crate) fn give_up(&mut self, repository: Option<PlaceId>) {
+        let planned = &mut self.later.0.planned;
+        planned.retain(|id, _| repository.is_some_and(|given_up| *id != given_up));
+        if planned.is_empty() {
+            // Nobody misses the jobs that have ended.
+            self.until = TimeMs::default();
+        }
+    }
+
+    fn note_look(&mut self, job: &BackupJob, look: Option<Look>, now: TimeMs) {
+        let Some(id) = job.repository else { return };
+        let (is_on_member, is_shared) = (self.is_on_member(job), self.shared.contains(&id));
+        let all = &mut self.later.0.planned;
+        if look.is_some() && all.len() < BACKUP_JOBS_MAX {
+            all.entry(id).or_insert_with(|| PlannedRepository::new(job));
+        }
+        if let Some(planned) = all.get_mut(&id) {
+            planned.is_on_member = is_on_member;
+            planned.is_shared |= is_shared;
+            if let Some(look) = look {
+                planned.note(job, look, now);
+            }
+        }
     }
 }
 
@@ -161,6 +202,31 @@ mod tests {
         assert!(!renew(jobs, 2, job("kms2", 7), LEASE_MS - 1));
         assert!(renew(jobs, 2, job("kms2", 7), LEASE_MS));
         assert!(!renew(jobs, 1, job("kms1", 7), LEASE_MS + 1));
+    }
+
+    #[test]
+    fn a_repository_is_judged_by_the_latest_look_until_it_is_given_up() {
+        let jobs = &mut BackupJobs::default();
+        let looking = |at| BackupJob {
+            later: Later(Some(Look {
+                at: TimeMs(at),
+                ..Look::default()
+            })),
+            ..job("kms1", 7)
+        };
+        let looked_at = |jobs: &BackupJobs| Some(jobs.planned().get(&PlaceId([7; 16]))?.look.at.0);
+        renew(jobs, 1, job("kms1", 7), 10);
+        assert_eq!(looked_at(jobs), None, "no look yet");
+        renew(jobs, 1, looking(20), 21);
+        renew(jobs, 2, looking(15), 22);
+        renew(jobs, 3, job("kms3", 8), 9 * LEASE_MS);
+        assert_eq!(looked_at(jobs), Some(20), "a late report, and no job");
+        renew(jobs, 1, looking(5), 6);
+        assert_eq!(looked_at(jobs), Some(5), "time was set back");
+        jobs.give_up(Some(PlaceId([8; 16])));
+        assert_eq!(looked_at(jobs), Some(5));
+        jobs.give_up(Some(PlaceId([7; 16])));
+        assert_eq!(looked_at(jobs), None);
     }
 
     #[test]

@@ -1,15 +1,18 @@
 //! The places outside the present members that have, or have had, key material: backups, removed nodes, former regions and exports.
-//! Certificates of destruction list them (docs/adr/0074). The state has this list from level 4 on, and no decision depends on it.
+//! Certificates of destruction list them (docs/adr/0074). The state has this list from level 4 on. Of it, only the
+//! planned repositories decide anything: old shares stay for them.
 
 mod copy;
 mod exports;
 mod jobs;
 mod place;
+mod planned;
 
 pub use copy::{Copy, CopyKind, CopyStatus, Statement};
 pub use exports::{Exported, Recipient};
 pub use jobs::{BackupJob, BackupJobs};
 pub use place::{Destination, Leftover, Place, PlaceKind, RepositoryErasure, Retention};
+pub use planned::{Look, PlannedRepository};
 
 use crate::codec::Later;
 use crate::ids::{KeyId, PlaceId, TimeMs};

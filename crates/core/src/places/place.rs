@@ -1,8 +1,9 @@
 //! [`Place`]: one holder of backups or of a disk, and what is erased there.
 
 use super::is_plain;
-use crate::codec::{self, Later};
+use crate::codec::{self, Later, later_fields};
 use crate::ids::{NodeId, PlaceId, Revision, TimeMs};
+use crate::level::Feature;
 use crate::limits::{LEFTOVERS_MAX, PLACE_NAME_BYTES_MAX};
 use crate::names::KeyringName;
 use conclave_record::details::BackupPlace;
@@ -62,12 +63,22 @@ pub struct RepositoryErasure {
     pub later: Later<Retention>,
 }
 
-/// How far back the backups of a repository reach.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Retention {
-    /// The size of the audit log in the oldest backup. 0 if unknown.
-    pub oldest_records: u64,
-    pub later: Later<()>,
+later_fields! {
+    /// What a job has seen of a repository beside its leftovers.
+    pub struct Retention {
+        Retention {
+            /// The size of the audit log in the oldest backup. 0 if unknown.
+            oldest_records: u64,
+        }
+        FifthRetention {
+            /// The cluster's time just before the job listed the repository. 0 if the job has not said.
+            observed_at: TimeMs,
+            /// Whether some leftovers are only what the job could not read or list.
+            is_unknown: bool,
+            /// Whether the job is about to erase the leftovers that have no lock.
+            is_erasing: bool,
+        }
+    }
 }
 
 impl Place {
@@ -137,6 +148,18 @@ impl Destination {
 }
 
 impl RepositoryErasure {
+    pub(crate) fn feature(&self) -> Feature {
+        let released = Retention {
+            oldest_records: self.later.oldest_records,
+            ..Retention::default()
+        };
+        if self.later.0 == released {
+            Feature::BackupJobs
+        } else {
+            Feature::PlannedRepositories
+        }
+    }
+
     pub(crate) fn is_bounded(&self) -> bool {
         self.repository.is_bounded()
             && self.repository.repository.is_some()

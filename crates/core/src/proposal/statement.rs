@@ -6,6 +6,7 @@ use crate::access::{ApprovalStep, ConsoleStep, Export, ExportedTo, LoginStep, Ru
 use crate::change::Change;
 use crate::codec::Later;
 use crate::context::Labels;
+use crate::custody::BackupStep;
 use crate::ids::{ClusterId, ProposalId, TimeMs, VersionNumber};
 use crate::keys::{DataKeyChange, ImportTarget, KeySpec, LifeStep};
 use crate::level::{Feature, Level};
@@ -148,6 +149,9 @@ fn lines(change: &Change) -> Vec<String> {
                 fingerprint.unwrap_or_default()
             ));
             lines
+        }
+        Change::Backup(BackupStep::GiveUp(repository)) => {
+            vec![format!("give up the backup repository {}", repository.name)]
         }
         // No `require` rule covers these.
         Change::CreateKey { .. }

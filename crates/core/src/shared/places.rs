@@ -7,8 +7,8 @@ use crate::ids::{JobId, KeyId, PlaceId, Revision, TimeMs, VersionNumber};
 use crate::level::Feature;
 use crate::limits::{EXPORT_RECIPIENTS_MAX, PLACES_MAX};
 use crate::places::{
-    BackupJob, Destination, Exported, JOBS_ROW, Place, PlaceKind, Recipient, RepositoryErasure,
-    UNLISTED_ROW, exports_row, place_row,
+    BackupJob, BackupJobs, Destination, Exported, JOBS_ROW, Place, PlaceKind, Recipient,
+    RepositoryErasure, UNLISTED_ROW, exports_row, place_row,
 };
 use crate::rows::Table;
 
@@ -19,10 +19,16 @@ impl Shared {
     }
 
     pub(crate) fn note_repository_erased(&mut self, entry: Entry, done: &RepositoryErasure) {
+        let observed_at = Some(done.later.observed_at).filter(|at| at.0 > 0);
+        let at = observed_at.unwrap_or(entry.time).min(entry.time);
         self.change_place(entry, &done.repository, |place| {
-            (place.erased, place.erased_at) = (done.through.min(entry.revision), entry.time);
+            // The report of an earlier look has come late.
+            if at < place.later.observed_at && place.later.observed_at <= entry.time {
+                return;
+            }
+            (place.erased, place.erased_at) = (done.through.min(entry.revision), at);
             place.left.clone_from(&done.left);
-            place.later = done.later;
+            place.later.clone_from(&done.later);
         });
     }
 
@@ -104,6 +110,18 @@ impl Shared {
         known.last_at = now;
         self.rows
             .save(Table::Meta, exports_row(key), &(&*all, Later(())));
+    }
+
+    /// Stops judging a planned repository, or all of them.
+    pub(crate) fn give_up_repository(&mut self, repository: Option<PlaceId>) {
+        if !self.places.jobs.planned().is_empty() {
+            self.places.jobs.give_up(repository);
+            if self.places.jobs == BackupJobs::default() {
+                self.rows.remove(Table::Meta, JOBS_ROW);
+            } else {
+                self.rows.save(Table::Meta, JOBS_ROW, &self.places.jobs);
+            }
+        }
     }
 
     /// Returns whether the job may work.

@@ -11,6 +11,8 @@ use crate::places::CopyStatus::{Erased, Locked, OutOfReach, Pending};
 use crate::places::{Copy, CopyKind, CopyStatus, Exported, Place, PlaceKind, Recipient, Statement};
 use std::collections::BTreeMap;
 
+const UNKNOWN: &str = " (unknown: the backup job could not read or list all of it)";
+
 /// The material of a key, or of one of its versions.
 struct Material<'a> {
     key: &'a Key,
@@ -101,7 +103,10 @@ impl State {
         let (kind, (status, time), name) = match &place.kind {
             PlaceKind::Repository => {
                 let verdict = self.in_repository(it, id, place);
-                (CopyKind::Repository, verdict, place.name.clone())
+                let is_unknown = verdict.0 == OutOfReach && place.later.is_unknown;
+                // Verifiers of 0.3.0 know no further status, so the name says it.
+                let remark = if is_unknown { UNKNOWN } else { "" };
+                (CopyKind::Repository, verdict, place.name.clone() + remark)
             }
             PlaceKind::File => (CopyKind::File, (OutOfReach, None), place.name.clone()),
             PlaceKind::RemovedNode(node) => {
@@ -142,6 +147,7 @@ impl State {
         });
         let dates: Option<Vec<_>> = left.map(|left| left.locked_until).collect();
         match dates.map(|all| all.into_iter().max()) {
+            None if place.later.is_erasing => (Pending, None),
             None => (OutOfReach, None),
             Some(None) => (Erased, Some(place.erased_at)),
             Some(until) => (Locked, until),

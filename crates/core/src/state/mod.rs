@@ -144,6 +144,7 @@ impl State {
             }
             Body::BackupJob { id, job } => {
                 let may_work = self.has(Feature::BackupJobs)
+                    && (job.later.is_none() || self.has(Feature::PlannedRepositories))
                     && self.shared.renew_backup_job(id, *job, entry.time);
                 Outcome::Written(may_work.then_some(Written::Done).ok_or(Refusal::Conflict))
             }

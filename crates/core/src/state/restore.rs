@@ -56,6 +56,8 @@ impl State {
         // No restore knows that it has the last record.
         self.shared.note_unlisted(self.time);
         self.members.begin_again(entry.node, member);
+        // The repositories still belong to the old incarnation.
+        self.shared.give_up_repository(None);
         self.batches = Batches::default();
         // After the backup, they may have been withdrawn or carried out.
         self.proposals = Proposals::default();

@@ -68,7 +68,9 @@ impl State {
                 | Change::Rules(_)
                 | Change::Login(_)
                 | Change::Cloud(_)
-                | Change::Backup(BackupStep::TakeTo(_) | BackupStep::Erased(_))
+                | Change::Backup(
+                    BackupStep::TakeTo(_) | BackupStep::Erased(_) | BackupStep::GiveUp(_)
+                )
         ) {
             // Anybody can cause this record, and the log keeps it for ever. So labels and rules are left out.
             note.detail = Detail::default();

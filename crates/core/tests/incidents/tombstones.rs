@@ -95,7 +95,7 @@ fn a_key_stays_until_the_backups_from_before_its_destruction_have_expired() {
             left: Vec::new(),
             later: Later(Retention {
                 oldest_records,
-                later: Later::default(),
+                ..Retention::default()
             }),
         };
         cluster.must("root", Change::Backup(BackupStep::Erased(erased.into())));

@@ -117,10 +117,10 @@ const OPTIONAL: &str = "groups aad activate_at algorithm attempt_id by_hand cons
     take_from unique_label name_part everywhere attestation azure_vault google trusted_bridge revision target_revision send_again wrapping_key_sha256 \
     require_signatures signed_at_ms attestation_roots without_approvals only_different copies others ends_round problem request authorities \
     revocation_lists certificate endorsements waiting unrecorded closed_invitations reusable keep_schedule vault_hash \
-    any_salt_length oaep_hash as_vault lease second_site quota_percent without_credentials expected same_as without_waiting without_versions \
+    any_salt_length all_versions oaep_hash as_vault lease second_site quota_percent without_credentials expected same_as without_waiting without_versions \
     wait_for_regions expected_key_id states set_labels remove_labels release_name replace_secrets overlap \
     destination has_older_backups machine place on_member takes_turns failing erases_after_ms through_revision leftovers \
-    issued notes authority revocation_list approvals create_key for_tokens oldest_backup_records other_name";
+    issued notes authority revocation_list approvals create_key for_tokens oldest_backup_records other_name look observed_at unknown erasing";
 
 /// Bob's X25519 public key of RFC 7748 section 6.1, as `SubjectPublicKeyInfo` (RFC 8410).
 pub const PEER: [u8; 44] = [

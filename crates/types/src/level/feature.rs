@@ -133,5 +133,7 @@ features! {
     FIFTH {
         /// Plain fields of keys, which the state stores by name.
         KeyProperties,
+        /// The cluster judges each repository of a schedule, erasures have the date of a look, and backups share personal data.
+        PlannedRepositories,
     }
 }

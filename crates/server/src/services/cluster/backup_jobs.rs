@@ -5,15 +5,17 @@ use crate::callers::Caller;
 use crate::commit::commit;
 use crate::error::ServiceError;
 use crate::limits::BACKUP_IDENTITY_SETS_MAX;
+use crate::time::time_ms;
+use conclave_backup::Manifest;
 use conclave_core::custody::BackupStep;
 use conclave_core::limits::{
     BACKUP_JOB_LEASE_MS, BACKUP_PROBLEM_BYTES_MAX, LEFTOVERS_MAX, PLACE_NAME_BYTES_MAX,
 };
 use conclave_core::observations::plain_within;
-use conclave_core::places::{BackupJob, Destination, Leftover, RepositoryErasure, Retention};
+use conclave_core::places::{BackupJob, Destination, Leftover, Look, RepositoryErasure, Retention};
 use conclave_core::{
-    Body, Change, Command, Feature, JobId, Later, Outcome, Permission, PlaceId, Revision, Target,
-    TimeMs,
+    Body, Change, Command, Feature, JobId, Later, Outcome, Permission, PlaceId, Revision, State,
+    Target,
 };
 use conclave_keystore::{LogToSign, exits};
 use conclave_proto::v1 as wire;
@@ -67,7 +69,7 @@ impl ClusterApi {
             problem: plain_within(&report.problem, BACKUP_PROBLEM_BYTES_MAX),
             erases_after_ms: report.erases_after_ms,
             lease_ms: report.lease_ms,
-            later: Later::default(),
+            later: Later(self.look(report.look)?),
         });
         let command = Command::new(self.0.config.node, Body::BackupJob { id, job });
         let outcome = commit(&self.0.replica, command, true, caller.deadline).await?;
@@ -92,22 +94,61 @@ impl ClusterApi {
         let left = done.leftovers.into_iter().map(|it| Leftover {
             first: Revision(it.first_revision),
             last: Revision(it.last_revision),
-            locked_until: it
-                .locked_until
-                .and_then(|it| u64::try_from(it.seconds).ok()?.checked_mul(1_000))
-                .map(TimeMs),
+            locked_until: it.locked_until.and_then(time_ms),
         });
+        let mut seen = Retention {
+            oldest_records: done.oldest_backup_records,
+            ..Retention::default()
+        };
+        if self.0.level()?.has(Feature::PlannedRepositories) {
+            seen.observed_at = done.observed_at.and_then(time_ms).unwrap_or_default();
+            (seen.is_unknown, seen.is_erasing) = (done.unknown, done.erasing);
+        }
         let step = BackupStep::Erased(Box::new(RepositoryErasure {
             repository,
             through: Revision(done.through_revision),
             left: left.collect(),
-            later: Later(Retention {
-                oldest_records: done.oldest_backup_records,
-                later: Later::default(),
-            }),
+            later: Later(seen),
         }));
         self.0.write(caller, Change::Backup(step)).await?;
         Ok(wire::ConfirmBackupErasureResponse {})
+    }
+
+    pub(super) async fn give_up_repository(
+        &self,
+        caller: &Caller,
+        asked: wire::GiveUpRepositoryRequest,
+    ) -> Result<wire::GiveUpRepositoryResponse, ServiceError> {
+        let id = PlaceId::from_slice(&asked.repository_id)
+            .ok_or_else(|| ServiceError::invalid("repository_id", "must have 16 bytes"))?;
+        // The list of places keeps the name, so a retry makes the same change.
+        let name = |state: &State| Some(state.places().all().get(&id)?.name.clone());
+        let name = self.0.replica.get()?.with_state(name);
+        let step = BackupStep::GiveUp(Box::new(Destination {
+            name: name.unwrap_or_else(|| id.to_string()),
+            repository: Some(id),
+            has_older_backups: true,
+            later: Later::default(),
+        }));
+        self.0.write(caller, Change::Backup(step)).await?;
+        Ok(wire::GiveUpRepositoryResponse {})
+    }
+
+    /// A manifest that does not verify counts as no backup.
+    fn look(&self, look: Option<wire::RepositoryLook>) -> Result<Option<Look>, ServiceError> {
+        let keys = |state: &State| {
+            let counts = state.has(Feature::PlannedRepositories);
+            counts.then(|| state.custodians().audit_keys()).flatten()
+        };
+        let keys = self.0.replica.get()?.with_state(keys);
+        Ok(look.zip(keys).map(|(look, keys)| Look {
+            location: plain_within(&look.location, PLACE_NAME_BYTES_MAX),
+            is_local: look.local,
+            at: look.looked_at.and_then(time_ms).unwrap_or_default(),
+            newest: (Manifest::verify(&keys, &look.manifest).ok()).map(|signed| signed.backup),
+            undo_ms: look.undo_ms,
+            later: Later::default(),
+        }))
     }
 
     fn check_job(&self, caller: &Caller) -> Result<(), ServiceError> {

@@ -1,6 +1,7 @@
 //! `CustodyService`: ceremony, unseal, seal. This work goes on if the caller goes away. Otherwise a node could be sealed without a
 //! record. Or the log could say that the node is unsealed, and its HSM could hold the KEKs, while the node is sealed.
 
+pub(super) mod backups;
 mod credentials;
 mod lost_authority;
 pub(super) mod recovery;

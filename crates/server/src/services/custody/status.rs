@@ -99,8 +99,11 @@ fn replicated(context: &NodeContext, state: &State, caller: &PrincipalName) -> w
             .map(old_set)
             .filter(|it| !it.kept_by.is_empty())
             .collect(),
-        backup_set_id: succession
-            .backup
+        // Old shares stay until every planned repository has a backup for the present ones.
+        backup_set_id: (state.places().jobs().planned().values())
+            .filter_map(|repository| repository.look.newest)
+            .find(|newest| newest.set != custody.set)
+            .or(succession.backup)
             .map(|it| it.set.0.to_vec())
             .unwrap_or_default(),
         backup_at: succession.backup.map(|it| timestamp(it.time)),

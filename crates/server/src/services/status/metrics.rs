@@ -3,7 +3,7 @@
 use super::room::GROWING;
 use crate::context::NodeContext;
 use crate::limits::RECORDS_WAITING_MAX;
-use crate::services::custody::recovery::BACKUP_FAULTS;
+use crate::services::custody::backups::BACKUP_FAULTS;
 use conclave_core::State;
 use conclave_env::CredentialKind;
 use conclave_env::network::Port;
