@@ -1,11 +1,14 @@
 //! [`Archive`]: the audit log outside the cluster, in a directory or in S3, as C2SP tlog-tiles. It has no personal data, because
 //! nobody could erase it there.
 
+mod files;
+
+pub(crate) use files::Files;
+
 use crate::Pieces;
 use crate::error::BackupError;
-use crate::limits::{ARCHIVE_FILE_BYTES_MAX, ARCHIVE_FILES_AT_ONCE};
+use crate::limits::{ARCHIVE_FILE_BYTES_MAX, ARCHIVE_FILES_AT_ONCE, S3_PATIENT};
 use crate::manifest::piece_of;
-use crate::repository::Repository;
 use crate::tiles::{TileFile, TileName, Tiler, WIDTH, leaves};
 use conclave_core::Table;
 use conclave_core::audit::{
@@ -46,7 +49,7 @@ pub enum ArchiveError {
 
 #[derive(Clone)]
 pub struct Archive {
-    files: Repository,
+    files: Files,
     keys: AuditKeys,
     /// Empty for a new archive.
     checkpoint: String,
@@ -66,7 +69,7 @@ pub struct Growing {
 impl Archive {
     /// Verifies the checkpoint, and nothing else.
     pub fn open(place: &str, verifier_key: &str) -> Result<Self, ArchiveError> {
-        let archive = Self::read(Repository::open(place, &[])?, verifier_key)?;
+        let archive = Self::read(Files::open(place, S3_PATIENT)?, verifier_key)?;
         if archive.checkpoint.is_empty() {
             return Err(ArchiveError::Missing(place.to_owned()));
         }
@@ -76,7 +79,7 @@ impl Archive {
     /// Opens an archive, or begins a new one.
     pub fn grow(place: &str, verifier_key: &str) -> Result<Growing, ArchiveError> {
         let (archive, mut tiler) = (
-            Self::read(Repository::create(place, &[])?, verifier_key)?,
+            Self::read(Files::create(place)?, verifier_key)?,
             Tiler::default(),
         );
         for name in TileName::edge(archive.size) {
@@ -97,7 +100,7 @@ impl Archive {
         })
     }
 
-    pub(crate) fn read(files: Repository, verifier_key: &str) -> Result<Self, ArchiveError> {
+    pub(crate) fn read(files: Files, verifier_key: &str) -> Result<Self, ArchiveError> {
         let mut archive = Self {
             keys: AuditKeys::parse(verifier_key).map_err(BackupError::VerifierKey)?,
             files,

@@ -37,6 +37,8 @@ pub struct Verified {
     /// See [`SETTINGS_ROW`]. Empty if the backup has none.
     pub settings: String,
     pub(crate) erased: ErasedRows,
+    /// How the names of the shared files begin that the backup needs. Only a deposit and [`crate::Repository::verify`] list them.
+    pub references: Vec<String>,
 }
 
 impl Verified {
@@ -90,23 +92,30 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// Verifies a file of a repository, and takes the root of each shared segment from the segment's name.
+    /// Verifies a file of a repository. `open` returns the pieces of a part, and `None` for a segment, whose root is in its name.
     pub(crate) fn without_segments(
         pieces: impl Iterator<Item = Result<BackupPiece, BackupError>>,
         trust: &'a Trust,
-        look_for: impl Fn(&str) -> Result<(), BackupError>,
+        open: impl Fn(&str) -> Result<Option<Pieces>, BackupError>,
     ) -> Result<Verified, BackupError> {
-        let mut check = Self::new(trust);
+        let (mut check, mut references) = (Self::new(trust), Vec::new());
         for piece in pieces {
             let piece = piece?;
-            if let Some((_, root)) = piece.segment_file.rsplit_once('-') {
-                look_for(&piece.segment_file)?;
-                check.skip_segment(&hex::decode(root).unwrap_or_default())?;
-            } else {
+            let Some((_, root)) = piece.segment_file.rsplit_once('-') else {
                 check.push(piece)?;
+                continue;
+            };
+            match open(&piece.segment_file)? {
+                Some(mut part) => part.try_for_each(|piece| check.push(piece?).map(drop))?,
+                None => drop(check.skip_segment(&hex::decode(root).unwrap_or_default())?),
             }
+            references.push(piece.segment_file);
         }
-        check.finish()
+        let verified = check.finish()?;
+        Ok(Verified {
+            references,
+            ..verified
+        })
     }
 
     fn all(pieces: Pieces, trust: &'a Trust, sink: Sink<'_>) -> Result<Self, BackupError> {
@@ -268,6 +277,7 @@ impl<'a> Check<'a> {
             manifest: self.manifest,
             settings: settings.unwrap_or_default(),
             erased: ErasedRows::new(),
+            references: Vec::new(),
         })
     }
 }

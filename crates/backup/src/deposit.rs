@@ -1,32 +1,46 @@
 //! [`Deposit`]: verifies and stores a backup while a node sends it.
 
-use crate::check::{Check, Verified};
+mod shared;
+
+use crate::check::{Check, Verified, record_of};
 use crate::error::BackupError;
 use crate::file::Writer;
-use crate::limits::{SEGMENTS_READ_AGAIN, SERIAL_MAX};
-use crate::report::moment;
-use crate::repository::{
-    BACKUP, KEY, Repository, backups, beginning_with, numbers_in, segment_suffix,
-};
+use crate::limits::SERIAL_MAX;
+use crate::listing::Listing;
+use crate::names::{BackupName, DRAFT, KEY, draft_prefix};
+use crate::repository::{Repository, Stored};
+use crate::storage::Put;
 use crate::trust::{Trust, tag};
 use conclave_core::Table;
 use conclave_core::audit::{SEGMENT_LEVEL, Subtree};
-use conclave_proto::v1::BackupPiece;
-use std::collections::BTreeSet;
+use conclave_proto::v1::{BackupPiece, BackupRow};
+use shared::{Shared, pieces_of};
 
 pub struct Deposit<'a> {
-    trust: &'a Trust,
     check: Check<'a>,
     repository: Repository,
-    /// `Some` for a single file, which shares no segments.
-    name: Option<String>,
-    present: BTreeSet<String>,
     writer: Writer,
-    /// For a single file: gets the same pieces, except the manifest.
-    second: Option<Writer>,
-    /// The leaves of the segment that is not complete yet.
-    leaves: Vec<BackupPiece>,
-    bytes: u64,
+    target: Target,
+    /// The first piece gets them.
+    readers: Vec<String>,
+    references: Vec<String>,
+}
+
+enum Target {
+    File {
+        name: String,
+        /// Gets the same pieces, except the manifest.
+        second: Box<Writer>,
+    },
+    Repository(Box<Sharing>),
+}
+
+struct Sharing {
+    files: Shared,
+    writes_parts: bool,
+    /// The leaves or the personal data of a segment that is not complete yet.
+    table: Table,
+    rows: Vec<BackupRow>,
 }
 
 pub struct Deposited {
@@ -34,9 +48,11 @@ pub struct Deposited {
     pub place: String,
     /// Of all new files.
     pub bytes: u64,
-    /// The SHA-256 of the backup's own file.
-    pub digest: [u8; 32],
+    /// The backup's own file.
+    pub stored: Stored,
     pub verified: Verified,
+    /// Each names a shared file that could not be read. The backup does not need it.
+    pub problems: Vec<String>,
     /// Only for a single file.
     pub sequel: Option<Sequel>,
 }
@@ -45,25 +61,20 @@ pub struct Deposited {
 pub struct Sequel {
     repository: Repository,
     name: String,
-    manifest: String,
-    succession: String,
+    etag: String,
+    manifest: BackupPiece,
     writer: Writer,
 }
 
 impl Sequel {
     /// Replaces the file by one that also has these later records. The last piece must be their checkpoint.
     pub fn finish(mut self, later: &[BackupPiece]) -> Result<(), BackupError> {
-        let later = later.iter().map(prost::Message::encode_to_vec).collect();
-        let (checkpoint, draft) = (self.manifest, format!(".unfinished-{}", self.name));
-        self.writer.push(&BackupPiece {
-            checkpoint,
-            later,
-            succession: self.succession,
-            ..BackupPiece::default()
-        })?;
-        self.repository.put(|_| draft.clone(), self.writer)?;
-        let [from, to] = [&draft, &self.name].map(|name| self.repository.place(name));
-        std::fs::rename(from, &to).map_err(BackupError::at(&to))
+        self.manifest.later = later.iter().map(prost::Message::encode_to_vec).collect();
+        self.writer.push(&self.manifest)?;
+        let mode = Put::Replace(&self.etag);
+        self.repository
+            .put(|_| self.name, self.writer, mode)
+            .map(drop)
     }
 }
 
@@ -73,175 +84,197 @@ impl<'a> Deposit<'a> {
         recipients: &[String],
         trust: &'a Trust,
     ) -> Result<Self, BackupError> {
-        let (repository, name) = Repository::around(path, recipients)?;
-        Self::new(repository, Some(name), BTreeSet::new(), trust)
+        let (repository, name) = Repository::around(path)?;
+        let repository = repository.encrypting(recipients);
+        let second = Box::new(repository.writer_in(DRAFT)?);
+        Ok(Self {
+            check: Check::new(trust),
+            writer: repository.writer_in(DRAFT)?,
+            repository,
+            target: Target::File { name, second },
+            readers: Vec::new(),
+            references: Vec::new(),
+        })
     }
 
-    pub fn in_repository(repository: &Repository, trust: &'a Trust) -> Result<Self, BackupError> {
-        let mut deposit = Self::new(repository.clone(), None, repository.list()?, trust)?;
-        if deposit.serial() > SERIAL_MAX {
+    /// `records_min` is a size that the audit log has reached. Jobs of 0.3.0 do not know parts, so `writes_parts` needs level 5.
+    pub fn in_repository(
+        (repository, listing): (&Repository, Listing),
+        trust: &'a Trust,
+        records_min: u64,
+        writes_parts: bool,
+    ) -> Result<Self, BackupError> {
+        if listing.next_serial() > SERIAL_MAX {
             return Err(BackupError::at(repository.place(""))(format!(
                 "a backup has the number {SERIAL_MAX} in its name, so no restore would find a newer one. Find out who wrote \
                  this file, and delete it or use another repository"
             )));
         }
-        // The numbers need not begin at 0, because a repository gets no segment that is already in the archive.
-        let prefix = repository.segments_prefix(trust);
-        let segments: Vec<_> = deposit
-            .present
-            .iter()
-            .filter(|it| it.starts_with(&prefix))
-            .cloned()
-            .collect();
-        let first =
-            (deposit.serial() * SEGMENTS_READ_AGAIN as u64).checked_rem(segments.len() as u64);
-        let in_turn = segments
-            .iter()
-            .cycle()
-            .skip(first.unwrap_or(0).try_into().unwrap_or(0));
-        for name in in_turn.take(segments.len().min(SEGMENTS_READ_AGAIN)) {
-            if repository.drop_if_damaged(name)? {
-                deposit.present.remove(name);
-            }
-        }
-        Ok(deposit)
-    }
-
-    fn serial(&self) -> u64 {
-        backups(&self.present, self.trust)
-            .next_back()
-            .and_then(|it| numbers_in(it))
-            .map_or(1, |(last, _)| last + 1)
-    }
-
-    fn new(
-        repository: Repository,
-        name: Option<String>,
-        present: BTreeSet<String>,
-        trust: &'a Trust,
-    ) -> Result<Self, BackupError> {
-        let writer = repository.writer()?;
+        let mut files = Shared::new(repository.clone(), listing);
+        files.check_segments();
         Ok(Self {
-            second: name.as_ref().map(|_| repository.writer()).transpose()?,
-            trust,
             check: Check::new(trust),
-            repository,
-            name,
-            present,
-            writer,
-            leaves: Vec::new(),
-            bytes: 0,
+            writer: repository.writer_in(&draft_prefix(&trust.tag, records_min))?,
+            repository: repository.clone(),
+            target: Target::Repository(Box::new(Sharing {
+                files,
+                writes_parts,
+                table: Table::Audit,
+                rows: Vec::new(),
+            })),
+            readers: repository.recipients.clone(),
+            references: Vec::new(),
         })
     }
 
     /// After a restore that lost records, a stored segment may have other records than the node's. [`Deposit::push`] then fails
     /// with [`BackupError::SegmentMissing`].
     pub fn segments_held(&self) -> u64 {
-        let is_held = |prefix: &String| beginning_with(&self.present, prefix).is_some();
-        (0..u64::MAX)
-            .map(|number| self.repository.segment_prefix(number, self.trust))
-            .take_while(is_held)
-            .count() as u64
+        match &self.target {
+            Target::File { .. } => 0,
+            Target::Repository(sharing) => sharing.files.segments_held(),
+        }
     }
 
     pub fn push(&mut self, piece: BackupPiece) -> Result<(), BackupError> {
-        let segment = Subtree {
-            level: SEGMENT_LEVEL,
-            index: self.check.log.size() >> SEGMENT_LEVEL,
-        };
-        if let (true, [root]) = (
-            piece.table == Table::AuditTree.name() && !self.check.is_at_archived(),
-            piece.rows.as_slice(),
-        ) {
-            self.check.skip_segment(&root.value)?;
-            return self.share(segment.index, &root.value);
-        }
-        // Only this side names files.
+        // Only this side names files and readers.
         let piece = BackupPiece {
             segment_file: String::new(),
             later: Vec::new(),
+            readers: Vec::new(),
             ..piece
         };
-        let rows = self.check.push(piece.clone())?;
-        if let Some(second) = self.second.as_mut().filter(|_| !piece.table.is_empty()) {
-            second.push(&piece)?;
-        }
-        if self.name.is_some() || piece.table != Table::Audit.name() {
-            return self
-                .leaves
-                .drain(..)
-                .chain([piece])
-                .try_for_each(|it| self.writer.push(&it));
-        }
-        self.leaves.push(piece);
-        let root = rows
-            .into_iter()
-            .find(|it| it.table == Table::AuditTree && it.key == segment.row());
-        root.and_then(|it| it.value)
-            .map_or(Ok(()), |root| self.share(segment.index, &root))
-    }
-
-    fn share(&mut self, number: u64, root: &[u8]) -> Result<(), BackupError> {
-        let segment_file = format!(
-            "{}{}",
-            self.repository.segment_prefix(number, self.trust),
-            hex::encode(root)
-        );
-        let leaves = std::mem::take(&mut self.leaves);
-        if !self.check.log.size().is_multiple_of(1 << SEGMENT_LEVEL) {
-            return Err(BackupError::Damaged("a piece has leaves of two segments"));
-        }
-        if beginning_with(&self.present, &segment_file).is_none() {
-            if leaves.iter().map(|it| it.rows.len()).sum::<usize>() != 1 << SEGMENT_LEVEL {
-                return Err(BackupError::SegmentMissing(number));
+        let pieces = match &mut self.target {
+            Target::Repository(sharing) => sharing.push(&mut self.check, piece)?,
+            Target::File { second, .. } => {
+                self.check.push(piece.clone())?;
+                if !piece.table.is_empty() {
+                    second.push(&piece)?;
+                }
+                vec![piece]
             }
-            let mut writer = self.repository.writer()?;
-            leaves.iter().try_for_each(|it| writer.push(it))?;
-            let name = |it: &[u8]| segment_file.clone() + &segment_suffix(it);
-            self.bytes += self.repository.put(name, writer)?.0;
+        };
+        for mut piece in pieces {
+            piece.readers = std::mem::take(&mut self.readers);
+            self.writer.push(&piece)?;
+            (self.references).extend(Some(piece.segment_file).filter(|name| !name.is_empty()));
         }
-        self.writer.push(&BackupPiece {
-            segment_file,
-            ..BackupPiece::default()
-        })
+        Ok(())
     }
 
     /// Only now does the backup get its name.
     pub fn finish(self) -> Result<Deposited, BackupError> {
-        let serial = self.serial();
-        let verified = self.check.finish()?;
-        let own = verified
-            .state
-            .custody()
-            .map(|it| tag(&it.audit_verifier_key));
-        if let Some(own) = own.filter(|it| self.name.is_none() && *it != self.trust.tag) {
-            let name = format!("{}-{own}{KEY}", self.trust.tag);
-            if !self.present.contains(&name) {
-                self.repository.put(|_| name, self.repository.writer()?)?;
+        let (repository, mut verified) = (self.repository, self.check.finish()?);
+        verified.references = self.references;
+        let (state, mut problems, mut bytes) = (&verified.state, Vec::new(), 0);
+        let (name, second) = match self.target {
+            Target::File { name, second } => (name, Some(*second)),
+            Target::Repository(sharing) => {
+                let listing = &sharing.files.listing;
+                let own = state
+                    .custody()
+                    .map(|custody| tag(&custody.audit_verifier_key));
+                let pointer = own.filter(|own| *own != listing.tag);
+                let pointer = pointer.map(|own| format!("{}-{own}{KEY}", listing.tag));
+                if let Some(pointer) = pointer.filter(|name| listing.file(name).is_none()) {
+                    repository.put_once(&pointer, &[])?;
+                }
+                let (serial, records) = (listing.next_serial(), state.audit().size());
+                let name = BackupName::format(&listing.tag, serial, state.time(), records);
+                (problems, bytes) = (sharing.files.problems, sharing.files.bytes);
+                (name, None)
             }
-        }
-        let time = moment(verified.state.time()).replace(['-', ':'], "");
-        let name = self.name.unwrap_or_else(|| {
-            format!(
-                "{}-{serial:09}-{time}-{}{BACKUP}",
-                self.trust.tag,
-                verified.state.audit().size()
-            )
-        });
-        let (bytes, digest) = self.repository.put(|_| name.clone(), self.writer)?;
+        };
+        let stored = repository.put(|_| name.clone(), self.writer, Put::New)?;
         Ok(Deposited {
-            place: self.repository.place(&name),
-            sequel: self.second.map(|writer| Sequel {
-                repository: self.repository,
+            place: repository.place(&name),
+            sequel: second.map(|writer| Sequel {
+                repository,
                 name: name.clone(),
-                manifest: verified.manifest.clone(),
-                succession: verified.succession.clone(),
+                etag: stored.etag.clone(),
+                manifest: BackupPiece {
+                    checkpoint: verified.manifest.clone(),
+                    succession: verified.succession.clone(),
+                    ..BackupPiece::default()
+                },
                 writer,
             }),
             name,
-            bytes: self.bytes + bytes,
-            digest,
+            bytes: bytes + stored.bytes,
+            stored,
             verified,
+            problems,
         })
+    }
+}
+
+impl Sharing {
+    /// Checks a piece, and returns what the backup's own file gets now.
+    fn push(
+        &mut self,
+        check: &mut Check<'_>,
+        piece: BackupPiece,
+    ) -> Result<Vec<BackupPiece>, BackupError> {
+        let mut pieces = Vec::new();
+        if piece.table != self.table.name() {
+            pieces = self.end_table()?;
+        }
+        let is = |table: Table| piece.table == table.name();
+        let index = check.log.size() >> SEGMENT_LEVEL;
+        if let (true, [root]) = (
+            is(Table::AuditTree) && !check.is_at_archived(),
+            &piece.rows[..],
+        ) {
+            check.skip_segment(&root.value)?;
+            pieces.push(self.files.segment((index, &root.value), None)?);
+            return Ok(pieces);
+        }
+        let logged = check.push(piece.clone())?;
+        if is(Table::Audit) {
+            self.table = Table::Audit;
+            self.rows.extend(piece.rows);
+            let level = SEGMENT_LEVEL;
+            let row = Subtree { level, index }.row();
+            let mut roots = logged
+                .into_iter()
+                .filter(|change| change.table == Table::AuditTree);
+            if let Some(root) = roots
+                .find(|change| change.key == row)
+                .and_then(|change| change.value)
+            {
+                if self.rows.len() != 1 << SEGMENT_LEVEL {
+                    return Err(BackupError::Damaged("a piece has leaves of two segments"));
+                }
+                let leaves = std::mem::take(&mut self.rows);
+                pieces.push(self.files.segment((index, &root), Some(&leaves))?);
+            }
+        } else if is(Table::PersonalData) && self.writes_parts {
+            self.table = Table::PersonalData;
+            let segment_of =
+                |row: &BackupRow| record_of(row).map(|record| record >> SEGMENT_LEVEL).ok();
+            for row in piece.rows {
+                let is_full = self.rows.len() == 1 << SEGMENT_LEVEL;
+                if is_full
+                    || (self.rows.last()).is_some_and(|last| segment_of(last) != segment_of(&row))
+                {
+                    pieces.extend(
+                        self.files
+                            .part(self.table, &std::mem::take(&mut self.rows))?,
+                    );
+                }
+                self.rows.push(row);
+            }
+        } else {
+            pieces.push(piece);
+        }
+        Ok(pieces)
+    }
+
+    fn end_table(&mut self) -> Result<Vec<BackupPiece>, BackupError> {
+        let rows = std::mem::take(&mut self.rows);
+        if self.writes_parts {
+            return self.files.tail(self.table, &rows);
+        }
+        Ok(pieces_of(self.table, &rows).collect())
     }
 }

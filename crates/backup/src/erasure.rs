@@ -3,146 +3,213 @@
 use crate::Pieces;
 use crate::check::{DESTROYED, Verified};
 use crate::error::BackupError;
-use crate::limits::DESTROYED_ROWS_PER_PIECE;
-use conclave_core::keys::without_material;
-use conclave_core::{Destroyed, Destruction, Revision, State, Table, TimeMs};
+use crate::limits::{DESTROYED_ROWS_PER_PIECE, SITES_APART_MS_MAX};
+use crate::listing::Listing;
+use crate::names::BackupName;
+use conclave_core::keys::{DestroyedMaterial, Destructions, without_material};
+use conclave_core::regions::Regions;
+use conclave_core::{Revision, Table, TimeMs};
 use conclave_proto::v1::{BackupPiece, BackupRow};
 use std::iter::once;
 use std::ops::RangeInclusive;
 
-/// The destructions that a backup knows of, and whose grace period is over.
-pub struct Erasure<'a> {
-    newest: &'a Verified,
-    /// Destructions until this time are due.
-    due: TimeMs,
-    /// All destructions up to this revision are due.
-    pub(crate) through: Revision,
-    /// A backup with more records came after all due destructions.
-    pub(crate) last_record: u64,
-    /// The due destructions of imported material.
-    imported: Vec<Destroyed>,
-    pub(crate) grace_ms: u64,
+/// The destructions that a verified backup knows of, with its signature of them.
+pub struct Destroyed {
+    destructions: Destructions,
+    /// By revision.
+    all: Vec<DestroyedMaterial>,
+    time: TimeMs,
+    records: u64,
+    index: Revision,
+    /// How far the clock that has dated a version can have been ahead of this cluster's.
+    skew_ms: u64,
+    manifest: String,
+    succession: String,
 }
 
-impl<'a> Erasure<'a> {
-    /// `None` if no destruction is due.
-    pub fn after(newest: &'a Verified, grace_ms: u64) -> Option<Self> {
-        let due = TimeMs(newest.state.time().0.checked_sub(grace_ms)?);
-        let all = || destructions(&newest.state);
-        let waiting = all().filter(|(at, ..)| *at > due);
-        let next = waiting.map(|(_, it, _)| it.revision).min();
-        let ripe = || all().filter(|(at, ..)| *at <= due);
-        let revisions = ripe().map(|(_, it, _)| it.revision);
-        let through = revisions.filter(|it| next.is_none_or(|next| *it < next));
-        let imported = ripe().filter(|(.., is_imported)| *is_imported);
-        Some(Self {
-            newest,
+/// The destructions whose grace period is over.
+#[derive(Clone, Copy)]
+pub struct Erasure<'a> {
+    proof: &'a Destroyed,
+    /// By revision, and not empty.
+    due: &'a [DestroyedMaterial],
+    through: Revision,
+    /// A backup with more records came after all due destructions.
+    last_record: u64,
+}
+
+impl Destroyed {
+    pub fn of(backup: &Verified) -> Self {
+        let destructions = backup.state.keys().destructions();
+        let mut all: Vec<_> = destructions.all().copied().collect();
+        all.sort_by_key(|material| material.done.revision);
+        let has_had_sites = *backup.state.regions() != Regions::default();
+        Self {
+            destructions,
+            all,
+            time: backup.state.time(),
+            records: backup.state.audit().size(),
+            index: Revision(backup.index.0),
+            skew_ms: if has_had_sites { SITES_APART_MS_MAX } else { 0 },
+            manifest: backup.manifest.clone(),
+            succession: backup.succession.clone(),
+        }
+    }
+
+    /// Returns the destructions until `cutoff`, and those up to the revision that is `erased` already. `None` if there are none.
+    ///
+    /// A destruction keeps its date if the clocks were ahead. Then the first backup after it tells when it had happened.
+    pub fn due(&self, cutoff: TimeMs, erased: Revision, listing: &Listing) -> Option<Erasure<'_>> {
+        let old = listing
+            .backups()
+            .filter(|backup| backup.before.is_some_and(|time| time <= cutoff));
+        let sizes = old
+            .map(|backup| backup.records)
+            .filter(|size| *size <= self.records);
+        let happened = sizes.max().unwrap_or(0);
+        let is_due = |material: &DestroyedMaterial| {
+            material.destroyed_at <= cutoff
+                || material.done.revision <= erased
+                || (material.destroyed_at > self.time && material.done.record.0 < happened)
+        };
+        let waiting = self.all.iter().find(|material| !is_due(material));
+        let end = waiting.map_or(Revision(u64::MAX), |material| material.done.revision);
+        let due = &self.all[..self
+            .all
+            .partition_point(|material| material.done.revision < end)];
+        Some(Erasure {
+            proof: self,
             due,
-            through: through.max()?.min(Revision(newest.index.0)),
-            last_record: ripe().map(|(_, it, _)| it.record.0).max()?,
-            imported: imported.map(|(_, it, _)| it).collect(),
-            grace_ms,
+            through: due.last()?.done.revision.min(self.index),
+            last_record: due.iter().map(|material| material.done.record.0).max()?,
         })
     }
 
-    pub fn through(&self) -> Revision {
+    /// Whether the backup knows of a destruction after this revision.
+    pub fn has_any_after(&self, revision: Revision) -> bool {
+        (self.all.last()).is_some_and(|material| material.done.revision > revision)
+    }
+}
+
+impl<'a> Erasure<'a> {
+    /// All destructions up to this revision are due.
+    pub fn through(self) -> Revision {
         self.through
     }
 
     /// Whether a backup of this many records came after all due destructions.
-    pub fn is_before(&self, records: u64) -> bool {
+    pub fn is_before(self, records: u64) -> bool {
         self.last_record < records
     }
 
-    /// The first and the last due destruction whose material is in this backup of `records` records. Reads only its state.
+    /// Returns the due destructions after the revision `clean` whose material this backup can have, by its name alone.
+    pub(crate) fn may_be_in(
+        self,
+        backup: BackupName<'_>,
+        clean: Revision,
+    ) -> Option<RangeInclusive<Revision>> {
+        if self.is_before(backup.records) {
+            return None;
+        }
+        let until = backup.before.map(|time| time.plus(self.proof.skew_ms));
+        let is_in = |material: &&DestroyedMaterial| {
+            // The key of an import job is older than the material that it opens.
+            let is_made =
+                material.is_imported || until.is_none_or(|until| material.made_at < until);
+            is_made && material.done.record.0 >= backup.records
+        };
+        let start = self
+            .due
+            .partition_point(|material| material.done.revision <= clean);
+        let mut held = self.due[start..].iter().filter(is_in);
+        let first = held.next()?;
+        Some(first.done.revision..=held.next_back().unwrap_or(first).done.revision)
+    }
+
+    /// Returns the first and the last due destruction whose material is in this backup of `records` records. Reads only its state.
     pub fn held_by(
-        &self,
+        self,
         backup: Pieces,
         records: u64,
     ) -> Result<Option<RangeInclusive<Revision>>, BackupError> {
         let mut held = None::<RangeInclusive<Revision>>;
-        let mut add = |it: Revision| {
-            let (first, last) = held.take().map_or((it, it), RangeInclusive::into_inner);
-            held = Some(first.min(it)..=last.max(it));
+        let mut add = |revision: Revision| {
+            let (first, last) =
+                (held.take()).map_or((revision, revision), RangeInclusive::into_inner);
+            held = Some(first.min(revision)..=last.max(revision));
         };
         for piece in backup {
             let piece = piece?;
             let is = |table: Table| piece.table == table.name();
-            if Table::ON_DISK_ONLY.into_iter().any(is) {
-                break;
+            if Table::ON_DISK_ONLY.into_iter().any(is) || !piece.checkpoint.is_empty() {
+                return Ok(held);
             } else if is(Table::Versions) {
                 let rows = piece.rows.iter();
-                rows.filter_map(|it| self.due_of(it)).for_each(&mut add);
+                rows.filter_map(|row| self.due_of(row)).for_each(&mut add);
             } else if is(Table::Imports) {
                 // The key of an import job opens the material that somebody has recorded on its way in.
-                let later = self.imported.iter().filter(|it| it.record.0 >= records);
-                later.for_each(|it| add(it.revision));
+                let imported = self.due.iter().filter(|material| material.is_imported);
+                let later = imported.filter(|material| material.done.record.0 >= records);
+                later.for_each(|material| add(material.done.revision));
             }
         }
+        // A file that was cut has no more than we have read.
         Ok(held)
     }
 
-    /// The same backup without the due material and without import jobs, which no restore keeps. It has the proof for this.
-    pub fn apply(&self, backup: Pieces) -> impl Iterator<Item = Result<BackupPiece, BackupError>> {
-        let is_kept = |it: &BackupPiece| ![DESTROYED, Table::Imports.name()].contains(&&*it.table);
-        let kept = backup.filter(move |it| it.as_ref().map_or(true, is_kept));
-        let erased = kept.map(|piece| {
+    /// Returns the same backup without the due material and without import jobs, which no restore keeps. It has the proof for this.
+    pub fn apply(
+        self,
+        backup: Pieces,
+    ) -> impl Iterator<Item = Result<BackupPiece, BackupError>> + use<'a> {
+        let is_kept =
+            |piece: &BackupPiece| ![DESTROYED, Table::Imports.name()].contains(&&*piece.table);
+        let kept = backup.filter(move |piece| piece.as_ref().map_or(true, is_kept));
+        let erased = kept.map(move |piece| {
             let mut piece = piece?;
             if piece.table == Table::Versions.name() {
-                piece.rows.iter_mut().for_each(|it| self.erase(it));
+                piece.rows.iter_mut().for_each(|row| self.erase(row));
             }
             Ok(piece)
         });
-        self.proof().map(Ok).chain(erased)
+        self.signed_list().map(Ok).chain(erased)
     }
 
-    fn erase(&self, row: &mut BackupRow) {
+    fn erase(self, row: &mut BackupRow) {
         if let Some(value) = self.due_of(row).and_then(|_| without_material(&row.value)) {
             (row.value, row.erased) = (value, true);
         }
     }
 
-    fn due_of(&self, row: &BackupRow) -> Option<Revision> {
-        let keys = self.newest.state.keys();
-        let found = keys.destruction_of_row(&row.name, &row.value)?;
-        let done = found.done.filter(|_| !row.erased && found.at <= self.due)?;
-        Some(done.revision)
+    fn due_of(self, row: &BackupRow) -> Option<Revision> {
+        let material = self.proof.destructions.of_row(&row.name, &row.value)?;
+        let (revision, last) = (material.done.revision, self.due.last()?.done.revision);
+        (!row.erased && revision <= last).then_some(revision)
     }
 
-    /// The list of all that is destroyed, and the manifest that signs it.
-    fn proof(&self) -> impl Iterator<Item = BackupPiece> {
-        let piece = |rows| BackupPiece {
+    /// Returns the list of all that is destroyed, and the manifest that signs it.
+    fn signed_list(self) -> impl Iterator<Item = BackupPiece> + use<'a> {
+        let piece = |names: &[Vec<u8>]| BackupPiece {
             table: DESTROYED.to_owned(),
-            rows,
+            rows: names
+                .iter()
+                .map(|name| BackupRow {
+                    name: name.clone(),
+                    ..BackupRow::default()
+                })
+                .collect::<Vec<_>>(),
             ..BackupPiece::default()
         };
-        let names = self.newest.state.keys().destroyed_rows();
-        let mut rows = names.map(|name| BackupRow {
-            name,
-            ..BackupRow::default()
-        });
-        let parts = std::iter::repeat_with(move || {
-            rows.by_ref()
-                .take(DESTROYED_ROWS_PER_PIECE)
-                .collect::<Vec<_>>()
-        });
         let signed = BackupPiece {
-            later_manifest: self.newest.manifest.clone(),
-            succession: self.newest.succession.clone(),
-            ..piece(Vec::new())
+            later_manifest: self.proof.manifest.clone(),
+            succession: self.proof.succession.clone(),
+            ..piece(&[])
         };
-        let parts = parts.take_while(|it| !it.is_empty());
+        let parts = self
+            .proof
+            .destructions
+            .rows()
+            .chunks(DESTROYED_ROWS_PER_PIECE);
         parts.map(piece).chain(once(signed))
     }
-}
-
-/// Each with its time, and whether its material was imported.
-fn destructions(state: &State) -> impl Iterator<Item = (TimeMs, Destroyed, bool)> {
-    let done = |it: Option<&Destruction>, is_imported| Some((it?.at, it?.done?, is_imported));
-    state.keys().list("", None).flat_map(move |key| {
-        let versions = key.versions.iter();
-        let versions = versions.map(move |(_, it)| done(it.destruction.as_deref(), it.imported));
-        let whole = done(key.info.destruction.as_deref(), false);
-        versions.chain([whole]).flatten()
-    })
 }

@@ -58,6 +58,11 @@ pub enum BackupError {
          destruction needs no restore: run `conclave key cancel-destroy`"
     )]
     NoMistake(String),
+    #[error(
+        "two incarnations of the cluster have written this repository, such as the cluster and a rehearsal: {0} lacks records of {1}. \
+         Compare them with `conclave backup list`, and name the file that you want in place of the repository"
+    )]
+    TwoHistories(String, String),
     #[error("the repository lacks segment {0} of the audit log")]
     SegmentMissing(u64),
 }

@@ -79,6 +79,15 @@ impl Writer {
     }
 }
 
+/// Counts the recipients in the header of an age file. age adds a stanza of a random kind, which ends in `-grease`.
+pub(crate) fn count_recipients(beginning: &[u8]) -> usize {
+    let lines = beginning.split(|byte| *byte == b'\n');
+    let stanzas = (lines.take_while(|line| !line.starts_with(b"---")))
+        .filter_map(|line| line.strip_prefix(b"-> "));
+    let kinds = stanzas.filter_map(|stanza| stanza.split(|byte| *byte == b' ').next());
+    kinds.filter(|kind| !kind.ends_with(b"-grease")).count()
+}
+
 /// Also reads the lines of `conclave audit tail --output json`. `place` is for errors.
 pub(crate) fn read(
     file: Box<dyn Read>,

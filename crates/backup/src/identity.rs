@@ -42,7 +42,7 @@ impl Identity {
     }
 
     #[must_use]
-    pub(crate) fn with(self, other: &Self) -> Self {
+    pub fn with(self, other: &Self) -> Self {
         let all = self.lines().chain(other.lines_beyond(&self));
         Self::of_lines(&all.collect::<Vec<_>>())
     }

@@ -36,7 +36,20 @@ pub(crate) const S3_MESSAGE_CHARS_MAX: usize = 300;
 /// The names of destroyed versions in one piece.
 pub(crate) const DESTROYED_ROWS_PER_PIECE: usize = 50_000;
 /// Nobody writes a draft any more that has not changed for this long.
-pub(crate) const DRAFT_AGE_MAX: std::time::Duration = std::time::Duration::from_secs(3_600);
+pub(crate) const DRAFT_AGE_MS_MAX: u64 = 3_600_000;
+/// Nobody completes an upload any more that was begun this long ago.
+pub(crate) const UPLOAD_AGE_MS_MAX: u64 = 24 * 3_600_000;
+/// An erasure does not trust the name of a backup that was written this long after the time in its name.
+pub(crate) const WRITING_MS_MAX: u64 = 10 * 60_000;
+/// Another site may have dated a key version, by a clock that was this far ahead.
+pub(crate) const SITES_APART_MS_MAX: u64 = 24 * 3_600_000;
+/// After the last complete segment, a part has the rows of 2^12 records. So a backup writes at most these again.
+pub(crate) const PART_LEVEL: u32 = 12;
+/// Fewer bytes stay in the backup's own file.
+pub(crate) const PART_BYTES_MIN: usize = 16 << 10;
+/// For leaves and personal data, as a node sends them.
+pub(crate) const ROWS_PER_PIECE: usize = 256;
+pub(crate) const MARKER_BYTES_MAX: u64 = 64;
 /// More than the header of an age file has, also with many post-quantum recipients.
 pub(crate) const AGE_HEADER_BYTES_MAX: u64 = 1 << 20;
 pub(crate) const IDENTITY_FILE_BYTES_MAX: u64 = 32 << 10;

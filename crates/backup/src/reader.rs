@@ -1,21 +1,20 @@
 //! [`ArchiveReader`]: the archive as a node reads it.
 
-use crate::archive::{Archive, ArchiveError};
+use crate::archive::{Archive, ArchiveError, Files};
 use crate::error::BackupError;
-use crate::limits::ARCHIVE_FILE_BYTES_MAX;
-use crate::repository::Repository;
+use crate::limits::{ARCHIVE_FILE_BYTES_MAX, S3_HASTY};
 use crate::tiles::{TileName, WIDTH, leaves};
 use conclave_core::audit::Hash;
 use conclave_env::StoreError;
 use std::fmt::Display;
 use std::ops::Range;
 
-pub struct ArchiveReader(Repository);
+pub struct ArchiveReader(Files);
 
 impl ArchiveReader {
     /// Reads nothing yet, so a node starts while its archive is unreachable.
     pub fn open(place: &str) -> Result<Self, BackupError> {
-        Repository::open_interactive(place).map(Self)
+        Files::open(place, S3_HASTY).map(Self)
     }
 
     fn read<T>(

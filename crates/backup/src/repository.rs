@@ -1,316 +1,357 @@
-//! [`Repository`]: a directory or an S3 prefix with backups, the segments that they share, and the records after each backup.
-//! Only an erasure changes a file.
-
-mod drafts;
-mod small_files;
+//! [`Repository`]: a directory or an S3 prefix with backups, the files that they share, and the records after each backup. Only an
+//! erasure changes a file.
 
 use crate::Pieces;
+use crate::check::{Check, Verified};
 use crate::error::BackupError;
 use crate::file::{self, Writer};
 use crate::identity::Identity;
-use crate::limits::{AGE_HEADER_BYTES_MAX, Patience, S3_HASTY, S3_PATIENT};
-use crate::s3::Bucket;
-use crate::trust::{Trust, tag};
+use crate::limits::{AGE_HEADER_BYTES_MAX, MARKER_BYTES_MAX};
+use crate::listing::{Listing, records_name};
+use crate::names::{
+    BackupName, EARLY, OwnerName, PART, SEGMENT, SMALL_DRAFT, digest_suffix, is_part,
+};
+use crate::storage::{Location, Put, Site, Storage};
+use crate::trust::Trust;
+use conclave_core::{ClusterId, PlaceId, sha256};
 use sha2::{Digest as _, Sha256};
-use std::collections::BTreeSet;
-use std::fs::{self, DirBuilder, File};
-use std::io::{self, Read};
-use std::os::unix::fs::DirBuilderExt as _;
+use std::fs::Permissions;
+use std::io::{self, ErrorKind, Read, Write as _};
+use std::os::unix::fs::PermissionsExt as _;
+use std::sync::Arc;
+use tempfile::NamedTempFile;
 
-pub(crate) const BACKUP: &str = ".backup";
-pub(crate) const RECORDS: &str = ".records";
-const EARLY: &str = ".early";
-/// An empty file `FIRST-LATER.key` says under which tag the backups of a later key are.
-pub(crate) const KEY: &str = ".key";
+const DIFFERS: &str = "a stored file differed from what was written: check the storage";
+const SHARED_MISSING: &str =
+    "a .segment or .part file of this backup is missing: copy the whole repository, with its names";
 
 #[derive(Clone)]
 pub struct Repository {
-    location: String,
-    bucket: Option<Bucket>,
+    pub(crate) location: Location,
+    pub(crate) storage: Arc<dyn Storage>,
     /// New files are encrypted to these age recipients, if there are any.
-    recipients: Vec<String>,
+    pub(crate) recipients: Vec<String>,
     is_readable_by_all: bool,
 }
 
+/// How the cluster knows a repository.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RepositoryId {
+    pub id: PlaceId,
+    /// For people. A folder begins with the name of this machine.
+    pub name: String,
+    pub is_bucket: bool,
+    /// Whether this is a folder on a disk of this machine.
+    pub is_local: bool,
+}
+
+/// A file as it was read back.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Stored {
+    pub bytes: u64,
+    /// SHA-256.
+    pub digest: [u8; 32],
+    pub etag: String,
+}
+
 impl Repository {
-    /// `location` is a directory, or `s3://BUCKET/PREFIX`.
-    pub fn create(location: &str, recipients: &[String]) -> Result<Self, BackupError> {
-        let repository = Self::open(location, recipients)?;
-        if repository.bucket.is_none() {
-            DirBuilder::new()
-                .recursive(true)
-                .mode(0o700)
-                .create(location)
-                .map_err(BackupError::at(location))?;
-        }
-        Ok(repository)
-    }
-
-    pub(crate) fn open(location: &str, recipients: &[String]) -> Result<Self, BackupError> {
-        Self::open_with(location, recipients, S3_PATIENT)
-    }
-
-    /// Opens the repository with short timeouts, for interactive callers.
-    pub(crate) fn open_interactive(location: &str) -> Result<Self, BackupError> {
-        Self::open_with(location, &[], S3_HASTY)
-    }
-
-    fn open_with(
-        location: &str,
-        recipients: &[String],
-        patience: Patience,
-    ) -> Result<Self, BackupError> {
-        let bucket = match location.split_once("://") {
-            // `s3:/BUCKET` is a typing mistake, not a directory.
-            None if !location.is_empty() && !location.to_lowercase().starts_with("s3:") => None,
-            Some(("s3", path)) => {
-                Some(Bucket::open(path, patience).map_err(BackupError::at(location))?)
-            }
-            _ => {
-                return Err(BackupError::at(format!("{location:?}"))(
-                    "name a directory, or s3://BUCKET/PREFIX",
-                ));
-            }
-        };
-        let mut recipients = recipients.to_vec();
-        recipients.sort();
-        Ok(Self {
-            location: location.trim_end_matches('/').to_owned(),
-            bucket,
-            recipients,
+    pub fn new(location: Location, storage: Arc<dyn Storage>) -> Self {
+        Self {
+            location,
+            storage,
+            recipients: Vec::new(),
             is_readable_by_all: false,
-        })
+        }
     }
 
-    /// The place of a file, and its name there.
-    pub(crate) fn around(file: &str, recipients: &[String]) -> Result<(Self, String), BackupError> {
+    /// `location` is a directory, or `s3://BUCKET/PREFIX`. Reads nothing yet.
+    pub fn open(location: &str) -> Result<Self, BackupError> {
+        let location = Location::parse(location)?;
+        let storage = location.open().map_err(BackupError::at(&location))?;
+        Ok(Self::new(location, storage))
+    }
+
+    /// Returns the folder of a file, and its name there.
+    pub(crate) fn around(file: &str) -> Result<(Self, String), BackupError> {
         let (dir, name) = file.rsplit_once('/').unwrap_or((".", file));
-        Ok((Self::open(&format!("{dir}/"), recipients)?, name.to_owned()))
+        Ok((Self::open(&format!("{dir}/"))?, name.to_owned()))
+    }
+
+    /// Encrypts the new files to these recipients.
+    #[must_use]
+    pub fn encrypting(mut self, recipients: &[String]) -> Self {
+        self.recipients = recipients.to_vec();
+        self.recipients.sort();
+        self
     }
 
     /// Lets all who may enter the folder read the new files. They must be encrypted. Jobs and restores run as different users.
     #[must_use]
-    pub fn readable_by_all(self) -> Self {
-        Self {
-            is_readable_by_all: true,
-            ..self
-        }
+    pub fn readable_by_all(mut self) -> Self {
+        self.is_readable_by_all = true;
+        self
     }
 
-    pub(crate) fn bucket(&self) -> Option<&Bucket> {
-        self.bucket.as_ref()
-    }
-
-    pub(crate) fn location(&self) -> &str {
+    pub fn location(&self) -> &Location {
         &self.location
     }
 
-    /// Stores records that came after a backup. `size` is the size of the log with them.
-    pub fn put_records(&self, backup: &str, size: u64, records: Writer) -> Result<(), BackupError> {
-        self.put(|_| format!("{backup}-{size:020}{RECORDS}"), records)
-            .map(drop)
+    pub fn list(&self, trust: &Trust) -> Result<Listing, BackupError> {
+        let files = self.storage.list().map_err(self.failed())?;
+        Ok(Listing::new(trust, files))
     }
 
-    /// The name of the cluster's newest backup, and the size of the audit log with the records after it. Files that claim
-    /// more than `size_max` records do not count.
-    pub fn end(&self, trust: &Trust, size_max: u64) -> Result<Option<(String, u64)>, BackupError> {
-        let names = self.list()?;
-        Ok(backups(&names, trust).next_back().and_then(|backup| {
-            let files = records_after(&names, backup).chain([backup]);
-            let sizes = files.filter_map(|it| Some(numbers_in(it)?.1));
-            Some((
-                backup.clone(),
-                sizes.filter(|it| (1..=size_max).contains(it)).max()?,
-            ))
-        }))
+    /// Like [`Self::list`], but `None` if the folder does not exist.
+    pub fn list_if_there(&self, trust: &Trust) -> Result<Option<Listing>, BackupError> {
+        match self.storage.list() {
+            Err(error)
+                if error.kind() == ErrorKind::NotFound && self.location.bucket().is_none() =>
+            {
+                Ok(None)
+            }
+            files => Ok(Some(Listing::new(trust, files.map_err(self.failed())?))),
+        }
+    }
+
+    /// Finds out which repository this is. A folder keeps its id when it gets its marker.
+    pub fn identify(&self, listing: &Listing) -> Result<RepositoryId, BackupError> {
+        let site = self.storage.site().map_err(self.failed())?;
+        let id_of = |path: &str, marker: &[u8]| {
+            let digest = sha256(&[&sha256(marker), path.as_bytes()].concat());
+            PlaceId(*digest.first_chunk().expect("it has 32 bytes"))
+        };
+        Ok(match &site {
+            Site::Bucket { endpoint } => RepositoryId {
+                id: id_of(&self.place(""), endpoint.as_bytes()),
+                name: self.location.to_string(),
+                is_bucket: true,
+                is_local: false,
+            },
+            Site::Folder {
+                machine,
+                path,
+                is_local,
+                ..
+            } => {
+                let read = || self.get_small(&listing.marker(), MARKER_BYTES_MAX);
+                let marker = listing.has_marker().then(read).transpose()?;
+                RepositoryId {
+                    id: id_of(path, &marker.unwrap_or_else(|| new_marker(&site))),
+                    name: format!("{machine}:{path}"),
+                    is_bucket: false,
+                    is_local: *is_local,
+                }
+            }
+        })
+    }
+
+    /// Makes this place a repository of the cluster: makes the folder, and writes the marker.
+    pub fn init(&self, trust: &Trust) -> Result<(), BackupError> {
+        self.storage.create().map_err(self.failed())?;
+        let site = self.storage.site().map_err(self.failed())?;
+        self.put_once(
+            &Listing::new(trust, Vec::new()).marker(),
+            &new_marker(&site),
+        )
+    }
+
+    /// Makes this incarnation the owner.
+    pub fn take_over(&self, listing: &Listing, incarnation: ClusterId) -> Result<(), BackupError> {
+        let last = listing.owners().map(|owner| owner.generation).max();
+        let owner = OwnerName {
+            generation: last.map_or(1, |last| last + 1),
+            serial: listing.next_serial(),
+            incarnation,
+        };
+        self.put_once(&owner.format(&listing.tag), &[])
     }
 
     /// Marks a backup that a schedule has taken out of turn.
     pub fn mark_early(&self, backup: &str) -> Result<(), BackupError> {
-        self.put(|_| format!("{backup}{EARLY}"), self.writer()?)
-            .map(drop)
+        self.put_once(&format!("{backup}{EARLY}"), &[])
     }
 
-    /// Its records stay, because they continue the backup before it.
-    pub fn delete_early(&self, backup: &str) -> Result<(), BackupError> {
-        self.delete(backup)?;
-        self.delete(&format!("{backup}{EARLY}"))
+    /// Begins a file without key material.
+    pub fn writer(&self) -> Result<Writer, BackupError> {
+        self.writer_in(SMALL_DRAFT)
     }
 
-    /// Keeps `count` regular backups up to `newest`, and as many early ones between them. Deletes this cluster's older backups and
-    /// their records, but no segments.
-    pub fn keep(&self, count: usize, newest: &str, trust: &Trust) -> Result<(), BackupError> {
-        let names = self.list()?;
-        let is_early = |backup: &&String| names.contains(&format!("{backup}{EARLY}"));
-        let all = || {
-            backups(&names, trust)
-                .rev()
-                .filter(|it| it.as_str() <= newest)
-        };
-        let oldest = all()
-            .filter(|it| !is_early(it))
-            .nth(count.saturating_sub(1));
-        for backup in all()
-            .filter(|it| is_early(it) && Some(*it) > oldest)
-            .skip(count)
-        {
-            self.delete_early(backup)?;
+    /// Stores records that came after a backup. `size` is the size of the log with them.
+    pub fn put_records(&self, backup: &str, size: u64, records: Writer) -> Result<(), BackupError> {
+        let name = |_: &[u8]| records_name(backup, size);
+        self.put(name, records, Put::New).map(drop)
+    }
+
+    /// Verifies a backup, and that it is the one that its name says. Of its segments, checks only that they are there.
+    pub fn verify(
+        &self,
+        (listing, backup): (&Listing, BackupName<'_>),
+        trust: &Trust,
+        identity: &Identity,
+    ) -> Result<Verified, BackupError> {
+        let pieces = self.read(backup.name, identity)?;
+        let verified = Check::without_segments(pieces, trust, |reference| {
+            let name = self.shared_file(listing, reference, backup.name)?;
+            is_part(reference)
+                .then(|| self.read(name, identity))
+                .transpose()
+        })?;
+        if verified.state.audit().size() != backup.records {
+            let why = "somebody has put another backup in its place";
+            return Err(BackupError::at(self.place(backup.name))(why));
         }
-        for backup in all().filter(|it| Some(*it) < oldest) {
-            // A longer log is from another incarnation, and may have keys that this one lacks.
-            if numbers_in(backup).map(|it| it.1) > numbers_in(newest).map(|it| it.1) {
-                continue;
-            }
-            // The backup goes first, so that no backup is ever left without its records.
-            let next = backups(&names, trust)
-                .find(|it| *it > backup)
-                .map_or(newest, String::as_str);
-            // These also have the records of early backups that were replaced.
-            let records = names.iter().filter(|it| {
-                (it.ends_with(RECORDS) || it.ends_with(EARLY)) && *it > backup && it.as_str() < next
-            });
-            for name in [backup].into_iter().chain(records) {
-                self.delete(name)?;
-            }
-        }
-        Ok(())
+        Ok(verified)
     }
 
-    fn delete(&self, name: &str) -> Result<(), BackupError> {
-        let deleted = self
-            .bucket
-            .as_ref()
-            .map_or_else(|| fs::remove_file(self.place(name)), |it| it.delete(name));
-        deleted.map_err(BackupError::at(self.place(name)))
+    /// Reads a whole file, and returns its size and its digest.
+    pub fn hash(&self, name: &str) -> Result<Stored, BackupError> {
+        let stored = self.storage.get(name, None).and_then(|(file, etag)| {
+            let (bytes, digest) = digest(file)?;
+            Ok(Stored {
+                bytes,
+                digest,
+                etag,
+            })
+        });
+        stored.map_err(BackupError::at(self.place(name)))
     }
 
-    /// Deletes a segment whose bytes do not match its name, so that it is written again. Returns whether it did.
-    pub(crate) fn drop_if_damaged(&self, segment: &str) -> Result<bool, BackupError> {
-        let (_, found) = self
-            .get(segment)
-            .and_then(digest)
-            .map_err(BackupError::at(self.place(segment)))?;
-        let is_damaged = !segment.ends_with(&segment_suffix(&found));
-        if is_damaged {
-            self.delete(segment)?;
-        }
-        Ok(is_damaged)
+    /// Returns the first bytes of a file, which have its whole age header. `None` if the file is in clear.
+    pub(crate) fn age_header(&self, name: &str) -> Result<Option<Vec<u8>>, BackupError> {
+        let beginning = self.get_small(name, AGE_HEADER_BYTES_MAX)?;
+        Ok(beginning.starts_with(file::AGE_MAGIC).then_some(beginning))
     }
 
-    pub(crate) fn place(&self, name: &str) -> String {
-        format!("{}/{name}", self.location)
-    }
-
-    /// Only backups for the same recipients can share a segment.
-    pub(crate) fn segments_prefix(&self, trust: &Trust) -> String {
-        format!("{}-audit-{}-", trust.tag, tag(&self.recipients.concat()))
-    }
-
-    pub(crate) fn segment_prefix(&self, number: u64, trust: &Trust) -> String {
-        format!("{}{number:010}-", self.segments_prefix(trust))
-    }
-
-    pub(crate) fn list(&self) -> Result<BTreeSet<String>, BackupError> {
-        let local = || {
-            fs::read_dir(self.place(""))?
-                .map(|it| Ok(it?.file_name().to_string_lossy().into_owned()))
-                .collect()
-        };
-        let names = self.bucket.as_ref().map_or_else(local, Bucket::list);
-        names
-            .map(BTreeSet::from_iter)
-            .map_err(BackupError::at(&self.location))
-    }
-
-    pub(crate) fn read(&self, name: &str, identity: &Identity) -> Result<Pieces, BackupError> {
-        file::read(
-            self.get(name).map_err(BackupError::at(self.place(name)))?,
-            identity,
-            self.place(name),
-        )
-    }
-
-    /// The recipient of the identity that opens this file. `None` if the file is in clear.
-    pub(crate) fn recipient_of(
+    /// Returns the recipient of the identity that opens this file. `None` if the file is in clear.
+    pub fn recipient_of(
         &self,
         name: &str,
         identity: &Identity,
     ) -> Result<Option<String>, BackupError> {
-        let (mut beginning, place) = (Vec::new(), self.place(name));
-        let file = self.get(name);
-        file.and_then(|it| it.take(AGE_HEADER_BYTES_MAX).read_to_end(&mut beginning))
-            .map_err(BackupError::at(&place))?;
-        let found = beginning.starts_with(file::AGE_MAGIC).then(|| {
-            let other = || BackupError::at(&place)("the file is encrypted for another identity");
-            identity.recipient_for(&beginning).ok_or_else(other)
-        });
-        found.transpose()
+        let other =
+            || BackupError::at(self.place(name))("the file is encrypted for another identity");
+        let opener = |header: Vec<u8>| identity.recipient_for(&header).ok_or_else(other);
+        self.age_header(name)?.map(opener).transpose()
     }
 
-    pub(crate) fn get(&self, name: &str) -> io::Result<Box<dyn Read>> {
-        Ok(match &self.bucket {
-            Some(bucket) => Box::new(bucket.get_version(name, None)?),
-            None => Box::new(File::open(self.place(name))?),
-        })
+    pub(crate) fn place(&self, name: &str) -> String {
+        self.location.join(name)
+    }
+
+    pub(crate) fn read(&self, name: &str, identity: &Identity) -> Result<Pieces, BackupError> {
+        let opened = self.storage.get(name, None);
+        let (file, _) = opened.map_err(BackupError::at(self.place(name)))?;
+        file::read(file, identity, self.place(name))
+    }
+
+    /// Finds the file that a backup refers to. Nobody has signed `reference`, so it is only looked up, and never used as a path. A
+    /// second file stands in for one that is damaged or cannot be read.
+    pub(crate) fn shared_file<'a>(
+        &self,
+        listing: &'a Listing,
+        reference: &str,
+        backup: &str,
+    ) -> Result<&'a str, BackupError> {
+        let all: Vec<_> = listing.beginning_with(reference).collect();
+        let is_good =
+            |name: &&&str| all.len() == 1 || self.check_shared(name).is_ok_and(|is_good| is_good);
+        let found = all.iter().find(is_good).or(all.first()).copied();
+        found.ok_or_else(|| BackupError::at(self.place(backup))(SHARED_MISSING))
+    }
+
+    /// Returns whether the bytes of a segment or a part match its name.
+    pub(crate) fn check_shared(&self, name: &str) -> Result<bool, BackupError> {
+        let digest = self.hash(name)?.digest;
+        let suffixes = [SEGMENT, PART].map(|extension| digest_suffix(&digest, extension));
+        Ok(suffixes.iter().any(|suffix| name.ends_with(suffix)))
+    }
+
+    /// Returns at most the first `max` bytes of a file.
+    pub(crate) fn get_small(&self, name: &str, max: u64) -> Result<Vec<u8>, BackupError> {
+        let (mut bytes, file) = (Vec::new(), self.storage.get(name, None));
+        let read = file.and_then(|(file, _)| file.take(max).read_to_end(&mut bytes));
+        read.map_err(BackupError::at(self.place(name)))?;
+        Ok(bytes)
+    }
+
+    /// Begins a file whose draft has this prefix.
+    pub(crate) fn writer_in(&self, prefix: &str) -> Result<Writer, BackupError> {
+        Writer::new(
+            self.draft(prefix, self.is_readable_by_all)?,
+            &self.recipients,
+        )
+    }
+
+    /// Stores a file durably, and reads it back. `name` gets the file's digest.
+    pub(crate) fn put(
+        &self,
+        name: impl FnOnce(&[u8]) -> String,
+        writer: Writer,
+        mode: Put<'_>,
+    ) -> Result<Stored, BackupError> {
+        self.put_draft(name, writer.finish().map_err(self.failed())?, mode)
+    }
+
+    /// Stores a small file without a secret. It is no error if another job was faster.
+    pub(crate) fn put_once(&self, name: &str, bytes: &[u8]) -> Result<(), BackupError> {
+        let mut draft = self.draft(SMALL_DRAFT, true)?;
+        draft.write_all(bytes).map_err(self.failed())?;
+        let put = self.storage.put(name, draft, Put::New);
+        let found = self.storage.get(name, None).map(drop);
+        found
+            .or_else(|missing| put.and(Err(missing)))
+            .map_err(self.failed())
+    }
+
+    fn put_draft(
+        &self,
+        name: impl FnOnce(&[u8]) -> String,
+        draft: NamedTempFile,
+        mode: Put<'_>,
+    ) -> Result<Stored, BackupError> {
+        let (_, written) = draft.reopen().and_then(digest).map_err(self.failed())?;
+        let name = name(&written);
+        self.storage
+            .put(&name, draft, mode)
+            .map_err(self.failed())?;
+        let stored = self.hash(&name)?;
+        if stored.digest != written {
+            if mode == Put::New {
+                drop(self.storage.delete(&name));
+            }
+            return Err(BackupError::at(self.place(&name))(DIFFERS));
+        }
+        Ok(stored)
+    }
+
+    fn draft(&self, prefix: &str, is_readable: bool) -> Result<NamedTempFile, BackupError> {
+        let draft = self.storage.draft(prefix).map_err(self.failed())?;
+        if is_readable {
+            // Some shared file systems have no modes, and their mount decides who may read.
+            drop(
+                draft
+                    .as_file()
+                    .set_permissions(Permissions::from_mode(0o644)),
+            );
+        }
+        Ok(draft)
+    }
+
+    fn failed(&self) -> impl Fn(io::Error) -> BackupError {
+        BackupError::at(&self.location)
     }
 }
 
-/// Lets somebody who knows only a later key find the cluster's files.
-pub(crate) fn with_tag_in(names: &BTreeSet<String>, trust: &Trust) -> Trust {
-    let (mut trust, suffix) = (trust.clone(), format!("-{}{KEY}", trust.tag));
-    let first = names.iter().find_map(|it| it.strip_suffix(&suffix));
-    if let Some(first) = first.filter(|_| backups(names, &trust).next().is_none()) {
-        first.clone_into(&mut trust.tag);
-    }
-    trust
+/// A bucket is known by its address, so the number in its marker means nothing.
+fn new_marker(site: &Site) -> Vec<u8> {
+    let own = match site {
+        Site::Bucket { endpoint } => endpoint.clone(),
+        Site::Folder { machine, inode, .. } => format!("{machine} {inode}"),
+    };
+    format!("{}\n", hex::encode(&sha256(own.as_bytes())[..16])).into()
 }
 
-/// The oldest first.
-pub(crate) fn backups<'a>(
-    names: &'a BTreeSet<String>,
-    trust: &Trust,
-) -> impl DoubleEndedIterator<Item = &'a String> {
-    let tag = format!("{}-", trust.tag);
-    names
-        .iter()
-        .filter(move |it| it.starts_with(&tag) && it.ends_with(BACKUP) && numbers_in(it).is_some())
-}
-
-fn records_after<'a>(
-    names: &'a BTreeSet<String>,
-    backup: &str,
-) -> impl Iterator<Item = &'a String> {
-    names
-        .iter()
-        .filter(move |it| it.starts_with(backup) && it.ends_with(RECORDS))
-}
-
-/// For a backup, or the records after it: the serial number of the backup, and the size of the audit log with this file. Neither
-/// times nor indexes put backups in order, because both can go back.
-pub(crate) fn numbers_in(name: &str) -> Option<(u64, u64)> {
-    let stem = name.strip_suffix(BACKUP).or(name.strip_suffix(RECORDS))?;
-    let mut parts = stem
-        .split('-')
-        .filter(|_| name.bytes().all(|it| it.is_ascii_graphic()));
-    Some((
-        parts.nth(1).filter(|it| it.len() == 9)?.parse().ok()?,
-        parts.next_back()?.parse().ok()?,
-    ))
-}
-
-/// With this digest, a writer can check an encrypted segment without the identity.
-pub(crate) fn segment_suffix(digest: &[u8]) -> String {
-    format!("-{}.segment", hex::encode(&digest[..8]))
-}
-
-pub(crate) fn beginning_with<'a>(names: &'a BTreeSet<String>, prefix: &str) -> Option<&'a String> {
-    names
-        .range(prefix.to_owned()..)
-        .next()
-        .filter(|it| it.starts_with(prefix))
-}
-
-pub(crate) fn digest(mut file: impl Read) -> io::Result<(u64, [u8; 32])> {
+fn digest(mut file: impl Read) -> io::Result<(u64, [u8; 32])> {
     let mut hash = Sha256::new();
     Ok((io::copy(&mut file, &mut hash)?, hash.finalize().into()))
 }

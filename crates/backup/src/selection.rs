@@ -31,7 +31,8 @@ pub struct Selection {
 }
 
 impl Selection {
-    /// Finds the files. Of a repository, takes the newest backup before the record to go back to. Verifies nothing: the restore does.
+    /// Finds the files. Of a repository, takes the newest backup before the record to go back to. Fails if this would choose between two histories.
+    /// The restore verifies the files.
     pub fn find(wanted: &Wanted<'_>, trust: Trust) -> Result<Self, BackupError> {
         let find = |location: &str, before| {
             Source::find_before(location, wanted.identity.clone(), &trust, before)
@@ -42,8 +43,10 @@ impl Selection {
             .map(|(key, location)| find_mistake(key, &find(location, Some(0))?, &records));
         let until = wanted.until.or(mistake.transpose()?);
         let backup = wanted.location.map(|location| find(location, until));
+        let backup = backup.transpose()?;
+        (backup.iter()).try_for_each(|backup| backup.check_one_history(&trust))?;
         Ok(Self {
-            backup: backup.transpose()?,
+            backup,
             records,
             trust,
             until,

@@ -1,14 +1,16 @@
 //! [`Source`]: finds the backup that an operator names, with its segments and the records after it.
 
 use crate::Pieces;
+use crate::check::{Check, Verified};
 use crate::error::BackupError;
 use crate::identity::Identity;
-use crate::identity_files::IDENTITY;
-use crate::repository::{
-    BACKUP, RECORDS, Repository, backups, beginning_with, numbers_in, with_tag_in,
-};
+use crate::limits::INDEX_GAP;
+use crate::listing::Listing;
+use crate::manifest::Manifest;
+use crate::names::{BACKUP, BackupName, RECORDS, is_part, numbers_in};
+use crate::repository::Repository;
 use crate::trust::Trust;
-use std::collections::BTreeSet;
+use conclave_proto::v1::BackupPiece;
 use std::iter::once;
 use std::path::Path;
 use std::sync::Arc;
@@ -17,8 +19,10 @@ use std::sync::Arc;
 pub struct Source {
     repository: Repository,
     name: String,
-    /// All files of this cluster in the repository.
-    names: Arc<BTreeSet<String>>,
+    /// Empty for a single file.
+    listing: Arc<Listing>,
+    /// Whether the operator has named only the repository, so that we have chosen the backup.
+    is_chosen: bool,
     identity: Identity,
 }
 
@@ -37,42 +41,123 @@ impl Source {
     ) -> Result<Self, BackupError> {
         let is_repository = Path::new(location).is_dir()
             || (location.contains("://") && !location.ends_with(BACKUP));
-        let (repository, name) = if is_repository {
-            let repository = Repository::open(location, &[])?;
-            let names = repository.list()?;
-            let trust = &with_tag_in(&names, trust);
-            let is_older = |name: &&String| {
-                record.is_none() || numbers_in(name).map(|(_, size)| size) <= record
-            };
-            let newest = backups(&names, trust)
-                .rfind(is_older)
-                .or(backups(&names, trust).next())
-                .cloned();
-            let none = || {
-                BackupError::at(location)(if names.iter().any(|it| it.ends_with(BACKUP)) {
-                    "found no repository with a backup for this verifier key: the backups here are of another cluster"
-                } else {
-                    "found no repository with a backup for this verifier key: check the path and the key, or name a backup file"
-                })
-            };
-            (repository, newest.ok_or_else(none)?)
-        } else {
-            Repository::around(location, &[])?
-        };
+        if is_repository {
+            return Self::in_repository(Repository::open(location)?, identity, trust, record);
+        }
+        let (repository, name) = Repository::around(location)?;
         // A single file needs no permission to list its directory.
-        let mut names = if numbers_in(&name).is_some() {
-            repository.list()?
-        } else {
-            BTreeSet::new()
-        };
-        let tag = with_tag_in(&names, trust).tag;
-        names.retain(|it| it.starts_with(&tag));
+        let listing = numbers_in(&name)
+            .map(|_| repository.list(trust))
+            .transpose()?;
+        let listing = listing.unwrap_or_default().with_first_tag();
         Ok(Self {
-            identity: repository.unlock(&names, &tag, identity),
+            identity: repository.unlock(&listing, identity),
             repository,
             name,
-            names: Arc::new(names),
+            listing: Arc::new(listing),
+            is_chosen: false,
         })
+    }
+
+    fn in_repository(
+        repository: Repository,
+        identity: Identity,
+        trust: &Trust,
+        record: Option<u64>,
+    ) -> Result<Self, BackupError> {
+        let listing = repository.list(trust)?.with_first_tag();
+        let is_older =
+            |backup: &BackupName<'_>| record.is_none_or(|record| backup.records <= record);
+        let newest = listing
+            .backups()
+            .rfind(is_older)
+            .or(listing.backups().next());
+        let Some(name) = newest.map(|backup| backup.name.to_owned()) else {
+            let has_backups = listing.files.keys().any(|name| name.ends_with(BACKUP));
+            return Err(BackupError::at(repository.location())(if has_backups {
+                "found no repository with a backup for this verifier key: the backups here are of another cluster"
+            } else {
+                "found no repository with a backup for this verifier key: check the path and the key, or name a backup file"
+            }));
+        };
+        Ok(Self {
+            identity: repository.unlock(&listing, identity),
+            repository,
+            name,
+            listing: Arc::new(listing),
+            is_chosen: true,
+        })
+    }
+
+    pub fn listing(&self) -> &Listing {
+        &self.listing
+    }
+
+    pub fn place_of(&self, backup: BackupName<'_>) -> String {
+        self.repository.place(backup.name)
+    }
+
+    /// Verifies any backup of the same repository. Of its segments, checks only that they are there.
+    pub fn verify_other(
+        &self,
+        backup: BackupName<'_>,
+        trust: &Trust,
+    ) -> Result<Verified, BackupError> {
+        self.repository
+            .verify((&self.listing, backup), trust, &self.identity)
+    }
+
+    /// Fails if we have chosen this backup, and the one before it is of another incarnation and has records that this one lacks. Only
+    /// the operator knows which of them is the cluster, and which a rehearsal or a node that came back. A take-over has said so.
+    pub(crate) fn check_one_history(&self, trust: &Trust) -> Result<(), BackupError> {
+        let mut older = self
+            .listing
+            .backups()
+            .rev()
+            .skip_while(|backup| backup.name != self.name);
+        let (Some(own), Some(other), true) = (older.next(), older.next(), self.is_chosen) else {
+            return Ok(());
+        };
+        if self
+            .listing
+            .owners()
+            .any(|owner| owner.generation > 1 && owner.serial == own.serial)
+        {
+            return Ok(());
+        }
+        // A file that cannot be read is no history that a restore could take.
+        let Some(((theirs, signed), (ours, _))) =
+            self.manifest(other, trust).zip(self.manifest(own, trust))
+        else {
+            return Ok(());
+        };
+        let (theirs_at, ours_at) = (theirs.backup.index.0, ours.backup.index.0);
+        let is_prefix = || {
+            let mut trust = trust.clone();
+            let pieces = self.repository.read(own.name, &self.identity);
+            trust.follow(&signed.succession);
+            trust.add_checkpoint(&signed.checkpoint)?;
+            Check::without_segments(pieces?, &trust, |reference| {
+                Ok(is_part(reference).then(|| or_error(self.segment(reference))))
+            })
+        };
+        let is_fork = theirs_at.abs_diff(ours_at) > INDEX_GAP / 2
+            && (theirs.log.0 > ours.log.0
+                || matches!(is_prefix(), Err(BackupError::Contradicts(_))));
+        if is_fork {
+            let [one, other] = [own, other].map(|backup| self.repository.place(backup.name));
+            return Err(BackupError::TwoHistories(one, other));
+        }
+        Ok(())
+    }
+
+    /// Returns a backup's manifest and its last piece, without loading its state.
+    fn manifest(&self, backup: BackupName<'_>, trust: &Trust) -> Option<(Manifest, BackupPiece)> {
+        let pieces = self.repository.read(backup.name, &self.identity).ok()?;
+        let (last, mut trust) = (pieces.map_while(Result::ok).last()?, trust.clone());
+        trust.follow(&last.succession);
+        let signer = trust.verify(&last.checkpoint).ok()?.key;
+        Some((Manifest::verify(signer, &last.checkpoint).ok()?, last))
     }
 
     /// The given identities, and those that they have opened in the repository.
@@ -82,7 +167,7 @@ impl Source {
 
     /// Whether the cluster encrypts this repository for its custodians.
     pub fn has_identity_files(&self) -> bool {
-        self.names.iter().any(|it| it.ends_with(IDENTITY))
+        self.listing.has_identity_files()
     }
 
     pub fn is_encrypted(&self) -> bool {
@@ -119,13 +204,14 @@ impl Source {
     pub(crate) fn later_files(&self) -> impl Iterator<Item = (&str, u64)> {
         let serial = |name: &str| numbers_in(name).map(|(serial, _)| serial);
         let before = serial(&self.name).and_then(|it| it.checked_sub(1));
-        self.names
-            .iter()
-            .filter(move |it| **it > self.name || (it.ends_with(RECORDS) && serial(it) == before))
-            .filter_map(|it| Some((it.as_str(), numbers_in(it)?.1)))
+        (self.listing.beginning_with(&self.listing.tag))
+            .filter(move |it| {
+                *it > self.name.as_str() || (it.ends_with(RECORDS) && serial(it) == before)
+            })
+            .filter_map(|it| Some((it, numbers_in(it)?.1)))
     }
 
-    /// The pieces of a file, with those of its segments.
+    /// The pieces of a file, with those of its segments and parts.
     pub(crate) fn read(&self, name: &str) -> Pieces {
         let source = self.clone();
         Box::new(
@@ -140,17 +226,11 @@ impl Source {
         )
     }
 
-    /// Nobody has signed `prefix`, so it is only looked up, and never used as a path.
-    fn segment(&self, prefix: &str) -> Result<Pieces, BackupError> {
-        let missing = || {
-            BackupError::at(self.place())(
-                "a .segment file of this backup is missing: copy the whole repository, with its names",
-            )
-        };
-        self.repository.read(
-            beginning_with(&self.names, prefix).ok_or_else(missing)?,
-            &self.identity,
-        )
+    fn segment(&self, reference: &str) -> Result<Pieces, BackupError> {
+        let name = self
+            .repository
+            .shared_file(&self.listing, reference, &self.name)?;
+        self.repository.read(name, &self.identity)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::Pieces;
 use crate::error::BackupError;
-use crate::repository::numbers_in;
+use crate::names::numbers_in;
 use crate::source::Source;
 use conclave_core::{AuditOperation as Op, AuditOutcome, AuditRecord, Table};
 use prost::Message as _;

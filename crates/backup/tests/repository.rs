@@ -1,6 +1,7 @@
 //! Stores backups of a made-up cluster, changes them, and reads them again.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+use conclave_backup::reconcile::{Done, Findings, Goal, Opening, Plan, Retention, Seen};
 use conclave_backup::{
     BackupError, Deposit, Deposited, Identity, Packer, Replay, Report, Repository, Selection,
     Source, Trust, Verified, Wanted,
@@ -10,7 +11,7 @@ use conclave_core::custody::Backup;
 use conclave_core::{
     Actor, AuditOperation, AuditOutcome, AuditRecord, Authentication, Body, Change, ClusterId,
     Command, Custodian, Custody, Generation, Later, LogIndex, NodeId, PrincipalName, RequestId,
-    RootWrapped, SetId, State, Table, TimeMs, Wrapped, Write, no_signatures,
+    RootWrapped, SetId, State, Table, TimeMs, Wrapped, Write, no_signatures, sha256,
 };
 use conclave_crypto::custodian::CustodianKey;
 use conclave_crypto::{AuditSigningSeed, Share, audit, generate_identity};
@@ -24,6 +25,7 @@ const SEGMENT: u64 = 1 << SEGMENT_LEVEL;
 #[derive(Clone)]
 struct Cluster {
     seed: u8,
+    first_index: u64,
     state: State,
     /// Leaves, and roots of subtrees.
     log: BTreeMap<(Table, Vec<u8>), Vec<u8>>,
@@ -33,6 +35,7 @@ impl Cluster {
     fn new(seed: u8) -> Self {
         let mut cluster = Self {
             seed,
+            first_index: 0,
             state: State::new(),
             log: BTreeMap::new(),
         };
@@ -135,6 +138,16 @@ impl Cluster {
                 .push(packer.pack((table, vec![(name.to_vec(), value.to_vec())])))
                 .unwrap();
         });
+        let personal = self
+            .log
+            .iter()
+            .filter(|((table, _), _)| *table == Table::PersonalData);
+        let personal: Vec<_> = personal
+            .map(|((_, name), value)| (name.clone(), value.clone()))
+            .collect();
+        for rows in personal.chunks(256) {
+            deposit.push(packer.pack((Table::PersonalData, rows.to_vec())))?;
+        }
         for index in 0..held {
             let root = self.row(
                 Table::AuditTree,
@@ -153,7 +166,7 @@ impl Cluster {
             .chunks(256)
             .try_for_each(|it| deposit.push(packer.pack((Table::Audit, it.to_vec()))))?;
         let checkpoint = self.sign(&packer.lines(Backup {
-            index: LogIndex(size),
+            index: LogIndex(self.first_index + size),
             ..Backup::default()
         }));
         deposit.push(BackupPiece {
@@ -173,7 +186,8 @@ impl Cluster {
 
     fn store(&self, repository: &Repository, held_max: u64) -> Result<Deposited, BackupError> {
         let trust = self.trust();
-        let deposit = Deposit::in_repository(repository, &trust)?;
+        let listing = repository.list(&trust)?;
+        let deposit = Deposit::in_repository((repository, listing), &trust, 0, true)?;
         let held = deposit.segments_held().min(held_max);
         self.send(deposit, held)
     }
@@ -190,6 +204,130 @@ impl Cluster {
 fn read(path: &Path, identity: Option<&Path>, trust: &Trust) -> Result<Verified, BackupError> {
     let source = Source::find(path.to_str().unwrap(), Identity::read(identity)?, trust)?;
     Verified::backup(source.pieces(), trust, &mut |_| Ok(()))
+}
+
+/// Deletes all but `count` backups, as a job does.
+fn keep(repository: &Repository, trust: &Trust, count: usize) {
+    let (mut findings, identity) = (Findings::default(), &Identity::default());
+    let opening = Opening {
+        repository,
+        trust,
+        identity,
+        recipients: &[],
+    };
+    loop {
+        let seen = Seen::of(repository, repository.list(trust).unwrap(), false);
+        let goal = Goal {
+            newest: seen.listing.newest().unwrap().name,
+            retention: Retention {
+                keep: Some(count),
+                undo_ms: 0,
+                is_uneventful: &|_| false,
+            },
+            erasure: None,
+            grace_ms: None,
+            now: TimeMs(0),
+        };
+        let plan = Plan::of(&seen, &findings, &goal);
+        if plan.actions.is_empty() {
+            return assert_eq!(plan.undeletable, [""; 0]);
+        }
+        for action in plan.actions {
+            action.run(opening, (&seen, &goal), &mut findings, &mut Done::default());
+        }
+    }
+}
+
+fn files_in(dir: &Path, extension: &str) -> Vec<std::path::PathBuf> {
+    let all = fs::read_dir(dir).unwrap().map(|file| file.unwrap().path());
+    all.filter(|file| file.extension().unwrap() == extension)
+        .collect()
+}
+
+#[test]
+fn backups_share_personal_data_until_it_is_forgotten() {
+    let (dir, mut cluster) = (tempfile::tempdir().unwrap(), Cluster::new(1));
+    let (repository, trust) = (
+        Repository::open(dir.path().to_str().unwrap()).unwrap(),
+        cluster.trust(),
+    );
+    let size = SEGMENT + 2 * 4_096 + 10;
+    cluster.grow(size, "a");
+    let row = |record: u64| (Table::PersonalData, record.to_be_bytes().to_vec());
+    (cluster.log)
+        .extend((0..size).map(|record| (row(record), sha256(&record.to_be_bytes()).to_vec())));
+    let first = cluster.store(&repository, 9).unwrap();
+    cluster.grow(size + 2, "a");
+    let second = cluster.store(&repository, 9).unwrap();
+    assert!(
+        second.bytes * 1_000 < first.bytes,
+        "{} of {}",
+        second.bytes,
+        first.bytes
+    );
+
+    // A damaged part is written again, and serves the older backups too.
+    let parts = files_in(dir.path(), "part");
+    fs::write(&parts[0], b"").unwrap();
+    assert!(read(dir.path(), None, &trust).is_err());
+    cluster.store(&repository, 9).unwrap();
+    assert!(read(Path::new(&first.place), None, &trust).is_ok());
+
+    let forgotten = cluster.log.remove(&row(SEGMENT + 7)).unwrap();
+    let has_it = || {
+        let files = ["part", "backup"].map(|extension| files_in(dir.path(), extension));
+        let mut all = files.iter().flatten().map(|file| fs::read(file).unwrap());
+        all.any(|bytes| bytes.windows(forgotten.len()).any(|some| some == forgotten))
+    };
+    cluster.store(&repository, 9).unwrap();
+    keep(&repository, &trust, 2);
+    assert!(has_it(), "an older backup needs it");
+    keep(&repository, &trust, 1);
+    assert!(!has_it());
+    assert_eq!(files_in(dir.path(), "part").len(), parts.len());
+    assert_eq!(read(dir.path(), None, &trust).unwrap().state, cluster.state);
+}
+
+#[test]
+fn a_restore_does_not_choose_between_two_histories() {
+    let (dir, mut cluster) = (tempfile::tempdir().unwrap(), Cluster::new(1));
+    let (location, trust) = (dir.path().to_str(), cluster.trust());
+    let repository = Repository::open(location.unwrap()).unwrap();
+    let select = || {
+        Selection::find(
+            &Wanted {
+                location,
+                ..Wanted::default()
+            },
+            trust.clone(),
+        )
+        .map(drop)
+    };
+    cluster.store(&repository, 0).unwrap();
+    let mut restored = Cluster {
+        first_index: 10_000_000_000,
+        ..cluster.clone()
+    };
+    restored.grow(9, "rehearsal");
+    restored.store(&repository, 0).unwrap();
+    select().expect("it continues the log");
+    for size in [7, 12] {
+        cluster.grow(size, "production");
+        cluster.store(&repository, 0).unwrap();
+        assert!(matches!(select(), Err(BackupError::TwoHistories(..))));
+        restored.store(&repository, 0).unwrap();
+        assert!(matches!(select(), Err(BackupError::TwoHistories(..))));
+    }
+    for incarnation in [2, 1] {
+        repository
+            .take_over(
+                &repository.list(&trust).unwrap(),
+                ClusterId([incarnation; 16]),
+            )
+            .unwrap();
+    }
+    cluster.store(&repository, 0).unwrap();
+    select().expect("somebody has chosen");
 }
 
 #[test]
@@ -245,7 +383,7 @@ fn backups_share_the_segments_of_their_own_history_and_old_ones_go() {
         Cluster::new(2),
     );
     let (repository, trust, mut fork) = (
-        Repository::create(dir.path().to_str().unwrap(), &[]).unwrap(),
+        Repository::open(dir.path().to_str().unwrap()).unwrap(),
         cluster.trust(),
         cluster.clone(),
     );
@@ -275,7 +413,7 @@ fn backups_share_the_segments_of_their_own_history_and_old_ones_go() {
         Err(BackupError::SegmentMissing(0))
     ));
     let third = fork.store(&repository, 0).unwrap();
-    repository.keep(3, &third.name, &trust).unwrap();
+    keep(&repository, &trust, 3);
     assert_eq!(
         [first, second, third].map(|it| read(Path::new(&it.place), None, &trust).is_ok()),
         [false, true, true]
@@ -286,7 +424,7 @@ fn backups_share_the_segments_of_their_own_history_and_old_ones_go() {
 #[test]
 fn a_planted_file_hides_no_later_backups_in_silence() {
     let (dir, cluster) = (tempfile::tempdir().unwrap(), Cluster::new(1));
-    let repository = Repository::create(dir.path().to_str().unwrap(), &[]).unwrap();
+    let repository = Repository::open(dir.path().to_str().unwrap()).unwrap();
     let first = cluster.store(&repository, 0).unwrap().place;
     fs::copy(&first, first.replace("-000000001-", "z-000000001-")).unwrap();
     let second = cluster.store(&repository, 0).unwrap().place;
@@ -365,7 +503,7 @@ fn an_old_checkpoint_does_not_show_that_nothing_is_missing() {
 #[test]
 fn records_that_were_saved_during_a_backup_count() {
     let (dir, mut cluster) = (tempfile::tempdir().unwrap(), Cluster::new(1));
-    let repository = Repository::create(dir.path().to_str().unwrap(), &[]).unwrap();
+    let repository = Repository::open(dir.path().to_str().unwrap()).unwrap();
     let first = cluster.store(&repository, 0).unwrap();
     cluster.grow(7, "a");
     let second = cluster.store(&repository, 0).unwrap();
@@ -394,7 +532,7 @@ fn records_that_were_saved_during_a_backup_count() {
 fn stored_records_count_only_with_their_signature() {
     let (dir, mut cluster) = (tempfile::tempdir().unwrap(), Cluster::new(1));
     let (repository, trust, mut forger) = (
-        Repository::create(dir.path().to_str().unwrap(), &[]).unwrap(),
+        Repository::open(dir.path().to_str().unwrap()).unwrap(),
         cluster.trust(),
         cluster.clone(),
     );
@@ -456,7 +594,7 @@ fn a_retired_key_signs_no_backup_beyond_its_last_record() {
 
 /// Backups of 5, 10 and 15 records. Record 7 has deactivated the key `a/b`.
 fn three_backups(location: &str) -> (Cluster, [String; 3]) {
-    let (repository, mut cluster) = (Repository::create(location, &[]).unwrap(), Cluster::new(1));
+    let (repository, mut cluster) = (Repository::open(location).unwrap(), Cluster::new(1));
     let first = cluster.store(&repository, 0).unwrap().place;
     cluster.grow(7, "a");
     let mistake = AuditRecord {

@@ -1,43 +1,52 @@
 //! A prefix in a store that speaks S3. The usual `AWS_…` variables name the endpoint and the credentials.
 
 mod connector;
-mod versions;
+mod hidden;
 
 pub use connector::{Connector, NO_SYSTEM_AUTHORITIES};
-pub(crate) use versions::Kept;
 
+use super::{CHANGED_MEANWHILE, File, Hidden, Lock, Put, Site, Storage, unnamed_draft};
 use crate::limits::{Patience, S3_MESSAGE_CHARS_MAX, S3_PART_BYTES};
 use bytes::{Buf as _, Bytes};
+use conclave_core::TimeMs;
 use conclave_input::{Input, Kind};
 use conclave_tls::share_tls_provider;
 use futures::TryStreamExt as _;
 use futures::future::{join_all, try_join_all};
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, Checksum};
+use object_store::client::HttpClient;
 use object_store::path::Path;
-use object_store::prefix::PrefixStore;
-use object_store::{ClientOptions, GetOptions, ObjectStore as _, ObjectStoreExt as _, RetryConfig};
+use object_store::{
+    ClientOptions, GetOptions, ObjectStore as _, ObjectStoreExt as _, PutMode, PutPayload,
+    RetryConfig, UpdateVersion,
+};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::fs::File;
 use std::io::{self, Read};
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use tempfile::NamedTempFile;
 use tokio::runtime::Handle;
 use tokio::task::block_in_place;
 
 const SETTINGS: &str = "Check the bucket, AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT. An endpoint \
     without TLS needs AWS_ALLOW_HTTP=true.";
 
+const ARCHIVED: &str = "The file is in a storage class such as Glacier. Restore it, and exempt this prefix from the lifecycle rule.";
+
 /// Its calls block, and need a runtime with several threads.
 #[derive(Clone)]
 pub(crate) struct Bucket(Arc<Store>);
 
 struct Store {
-    files: PrefixStore<AmazonS3>,
     whole: AmazonS3,
-    prefix: Path,
+    /// As it was typed.
+    named: String,
+    prefix: OnceLock<Path>,
     options: ClientOptions,
+    /// For the calls that `object_store` lacks.
+    client: OnceLock<HttpClient>,
     /// Empty for AWS.
     endpoint: String,
 }
@@ -72,59 +81,23 @@ impl Bucket {
             .with_http_connector(Connector)
             .build()?;
         Ok(Self(Arc::new(Store {
-            files: PrefixStore::new(whole.clone(), prefix),
             whole,
-            prefix: prefix.into(),
+            named: prefix.to_owned(),
+            prefix: OnceLock::new(),
             options,
+            client: OnceLock::new(),
             endpoint: endpoint.unwrap_or_default(),
         })))
     }
 
-    pub(crate) fn endpoint(&self) -> &str {
-        self.0.endpoint.trim_end_matches('/')
-    }
-
-    pub(crate) fn list(&self) -> io::Result<Vec<String>> {
-        let found = wait(self.0.files.list_with_delimiter(None))?.objects;
-        Ok(found
-            .iter()
-            .filter_map(|it| it.location.filename())
-            .map(str::to_owned)
-            .collect())
-    }
-
-    /// Without a `version`, reads the current file, and fails if somebody replaces it meanwhile.
-    pub(crate) fn get_version(
-        &self,
-        name: &str,
-        version: Option<&str>,
-    ) -> io::Result<impl Read + use<>> {
-        let (path, options) = (Path::from(name), GetOptions::new().with_version(version));
-        let found = wait(
-            self.0
-                .files
-                .get_opts(&path, options.clone().with_head(true)),
-        )?
-        .meta;
-        let (rest, options) = (0..found.size, options.with_if_match(found.e_tag));
-        Ok(Download {
-            bucket: self.clone(),
-            path,
-            options,
-            rest,
-            part: Bytes::new(),
-        })
-    }
-
     /// Stops reading a file soon after `max` bytes.
-    pub(crate) fn get_all(&self, names: &[String], max: u64) -> Vec<io::Result<Vec<u8>>> {
-        let get = async |name: &String| {
-            let mut parts = self
-                .0
-                .files
-                .get(&Path::from(name.as_str()))
-                .await?
-                .into_stream();
+    pub(crate) fn get_all(
+        &self,
+        names: &[String],
+        max: u64,
+    ) -> io::Result<Vec<io::Result<Vec<u8>>>> {
+        let get = async |path: Path| {
+            let mut parts = self.0.whole.get(&path).await?.into_stream();
             let mut bytes = Vec::new();
             while (bytes.len() as u64) < max
                 && let Some(part) = parts.try_next().await?
@@ -133,50 +106,177 @@ impl Bucket {
             }
             Ok(bytes)
         };
-        let all = block_in_place(|| Handle::current().block_on(join_all(names.iter().map(get))));
-        all.into_iter()
-            .map(|it| it.map_err(|why| failed(&why)))
-            .collect()
+        let paths = names.iter().map(|name| self.path(name));
+        let paths = paths.collect::<io::Result<Vec<_>>>()?.into_iter();
+        let all = block_in_place(|| Handle::current().block_on(join_all(paths.map(get))));
+        let all = all.into_iter();
+        Ok(all.map(|file| file.map_err(|why| failed(&why))).collect())
     }
 
-    pub(crate) fn put(&self, name: &str, file: &File) -> io::Result<()> {
-        let (path, parts) = (
+    pub(crate) fn put_all(&self, files: Vec<(String, Vec<u8>)>) -> io::Result<()> {
+        let mut puts = Vec::new();
+        for (name, bytes) in files {
+            let path = self.path(&name)?;
+            puts.push(async move { self.0.whole.put(&path, bytes.into()).await });
+        }
+        wait(try_join_all(puts)).map(drop)
+    }
+
+    pub(crate) fn delete_folder(&self, name: &str) -> io::Result<()> {
+        let found = wait(self.0.whole.list_with_delimiter(Some(&self.path(name)?)))?.objects;
+        (found.iter()).try_for_each(|file| wait(self.0.whole.delete(&file.location)))
+    }
+
+    /// Releases until 0.3.0 wrote a prefix such as `kms~prod` with percent signs. Their files stay where they are.
+    fn path(&self, name: &str) -> io::Result<Path> {
+        let store = &self.0;
+        if store.prefix.get().is_none() {
+            let encoded = Path::from(store.named.as_str());
+            let typed = Path::parse(&store.named).unwrap_or_else(|_| encoded.clone());
+            let has_files = || {
+                let found = wait(store.whole.list_with_delimiter(Some(&encoded)))?;
+                Ok::<_, io::Error>(!found.objects.is_empty())
+            };
+            let prefix = if typed != encoded && has_files()? {
+                encoded
+            } else {
+                typed
+            };
+            store.prefix.get_or_init(|| prefix);
+        }
+        let (prefix, name) = (
+            store.prefix.get().into_iter().flat_map(Path::parts),
             Path::from(name),
-            file.metadata()?.len().div_ceil(S3_PART_BYTES),
         );
+        Ok(prefix.chain(name.parts()).collect())
+    }
+
+    fn check_unchanged(&self, path: &Path, mode: Put<'_>) -> io::Result<()> {
+        match mode {
+            Put::Replace(etag) if bare(wait(self.0.whole.head(path))?.e_tag.as_deref()) != etag => {
+                Err(io::Error::other(CHANGED_MEANWHILE))
+            }
+            Put::New | Put::Replace(_) => Ok(()),
+        }
+    }
+
+    fn put_whole(&self, path: &Path, bytes: PutPayload, mode: Put<'_>) -> io::Result<()> {
+        if let Put::Replace(etag) = mode {
+            let condition = PutMode::Update(UpdateVersion {
+                e_tag: Some(format!("\"{etag}\"")),
+                version: None,
+            });
+            let put = self.0.whole.put_opts(path, bytes.clone(), condition.into());
+            match block_in_place(|| Handle::current().block_on(put)) {
+                Ok(_) => return Ok(()),
+                // Some stores refuse every condition. Then only a last look is left.
+                Err(object_store::Error::Precondition { .. }) => {}
+                Err(why) if explained(&why.to_string()).starts_with("NotImplemented") => {}
+                Err(why) => return Err(failed(&why)),
+            }
+        }
+        self.check_unchanged(path, mode)?;
+        wait(self.0.whole.put(path, bytes)).map(drop)
+    }
+}
+
+impl Storage for Bucket {
+    fn create(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn site(&self) -> io::Result<Site> {
+        let endpoint = self.0.endpoint.trim_end_matches('/').to_owned();
+        Ok(Site::Bucket { endpoint })
+    }
+
+    fn list(&self) -> io::Result<Vec<File>> {
+        let found = wait(self.0.whole.list_with_delimiter(Some(&self.path("")?)))?.objects;
+        let files = found.iter().filter_map(|object| {
+            Some(File {
+                name: object.location.filename()?.to_owned(),
+                etag: bare(object.e_tag.as_deref()).to_owned(),
+                bytes: object.size,
+                modified: TimeMs(
+                    object
+                        .last_modified
+                        .timestamp_millis()
+                        .try_into()
+                        .unwrap_or(0),
+                ),
+            })
+        });
+        Ok(files.collect())
+    }
+
+    fn list_hidden(&self, prefix: &str) -> io::Result<Vec<Hidden>> {
+        // An upload that is completed between the two lists is then in one of them.
+        let uploads = self.unfinished_uploads(prefix)?;
+        Ok([uploads, self.hidden_versions(prefix)?].concat())
+    }
+
+    fn get(&self, name: &str, version: Option<&str>) -> io::Result<(Box<dyn Read>, String)> {
+        let (path, options) = (self.path(name)?, GetOptions::new().with_version(version));
+        let found = wait(
+            self.0
+                .whole
+                .get_opts(&path, options.clone().with_head(true)),
+        )?
+        .meta;
+        let etag = bare(found.e_tag.as_deref()).to_owned();
+        // A version cannot change, and SeaweedFS refuses a condition for it.
+        let options = options.with_if_match(found.e_tag.filter(|_| version.is_none()));
+        let download = Download {
+            bucket: self.clone(),
+            path,
+            options,
+            rest: 0..found.size,
+            part: Bytes::new(),
+        };
+        Ok((Box::new(download), etag))
+    }
+
+    /// No erasure would find a draft on this machine later.
+    fn draft(&self, _: &str) -> io::Result<NamedTempFile> {
+        let folder = std::env::temp_dir();
+        unnamed_draft().map_err(|why| io::Error::other(format!("{}: {why}", folder.display())))
+    }
+
+    fn put(&self, name: &str, draft: NamedTempFile, mode: Put<'_>) -> io::Result<()> {
+        let (path, file) = (self.path(name)?, draft.reopen()?);
+        let parts = file.metadata()?.len().div_ceil(S3_PART_BYTES);
         let next = || {
             let mut part = Vec::new();
-            file.take(S3_PART_BYTES)
-                .read_to_end(&mut part)
-                .map(|_| part.into())
+            let read = (&file).take(S3_PART_BYTES).read_to_end(&mut part);
+            read.map(|_| PutPayload::from(part))
         };
         if parts <= 1 {
-            return wait(self.0.files.put(&path, next()?)).map(drop);
+            return self.put_whole(&path, next()?, mode);
         }
-        let mut upload = wait(self.0.files.put_multipart(&path))?;
+        // `object_store` completes an upload on no condition. But the next job that erases aborts it, so it cannot come late.
+        let mut upload = wait(self.0.whole.put_multipart(&path))?;
         let sent = (0..parts)
             .try_for_each(|_| wait(upload.put_part(next()?)))
+            .and_then(|()| self.check_unchanged(&path, mode))
             .and_then(|()| wait(upload.complete()));
         sent.map(drop).inspect_err(|_| drop(wait(upload.abort())))
     }
 
-    pub(crate) fn put_all(&self, files: Vec<(String, Vec<u8>)>) -> io::Result<()> {
-        let put = async |(name, bytes): (String, Vec<u8>)| {
-            self.0.files.put(&Path::from(name), bytes.into()).await
-        };
-        wait(try_join_all(files.into_iter().map(put))).map(drop)
+    fn delete(&self, name: &str) -> io::Result<()> {
+        match wait(self.0.whole.delete(&self.path(name)?)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            deleted => deleted,
+        }
     }
 
-    pub(crate) fn delete_folder(&self, name: &str) -> io::Result<()> {
-        let found = wait(self.0.files.list_with_delimiter(Some(&Path::from(name))))?.objects;
-        found
-            .iter()
-            .try_for_each(|it| wait(self.0.files.delete(&it.location)))
+    fn delete_hidden(&self, hidden: &Hidden) -> io::Result<Option<Lock>> {
+        self.remove(hidden)
     }
+}
 
-    pub(crate) fn delete(&self, name: &str) -> io::Result<()> {
-        wait(self.0.files.delete(&Path::from(name)))
-    }
+/// Stores differ in where they put quotes around an etag.
+fn bare(etag: Option<&str>) -> &str {
+    etag.unwrap_or_default().trim_matches('"')
 }
 
 /// The settings from these environment variables, with our defaults.
@@ -261,7 +361,7 @@ impl Read for Download {
         if self.part.is_empty() && !self.rest.is_empty() {
             let end = self.rest.end.min(self.rest.start + S3_PART_BYTES);
             let options = self.options.clone().with_range(Some(self.rest.start..end));
-            let part = wait(self.bucket.0.files.get_opts(&self.path, options))?;
+            let part = wait(self.bucket.0.whole.get_opts(&self.path, options))?;
             self.part = wait(part.bytes())?;
             self.rest.start = end;
         }
@@ -280,8 +380,13 @@ fn failed(why: &object_store::Error) -> io::Error {
         io::ErrorKind::Other
     };
     let text = why.to_string();
-    let request = text.split('<').next().unwrap_or_default();
-    io::Error::new(kind, format!("{request}{}\n{SETTINGS}", explained(&text)))
+    let (request, said) = (text.split('<').next().unwrap_or_default(), explained(&text));
+    let remedy = if said.starts_with("InvalidObjectState") {
+        ARCHIVED
+    } else {
+        SETTINGS
+    };
+    io::Error::new(kind, format!("{request}{said}\n{remedy}"))
 }
 
 /// The store's answer is XML. Its other elements can repeat a session token.

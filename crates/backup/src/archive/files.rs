@@ -1,7 +1,8 @@
-//! Files that fit into memory, also in folders. Above all, these are the files of an archive.
+//! [`Files`]: the folder or the bucket of an archive. Its files fit into memory, and are in folders.
 
-use super::Repository;
 use crate::error::BackupError;
+use crate::limits::{Patience, S3_PATIENT};
+use crate::storage::{Bucket, Location};
 use rustix::fs::{AtFlags, CWD, Dir, Mode, OFlags, mkdirat, openat, renameat, unlinkat};
 use rustix::io::Errno;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,7 +12,32 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::thread;
 
-impl Repository {
+#[derive(Clone)]
+pub(crate) struct Files {
+    location: Location,
+    bucket: Option<Bucket>,
+}
+
+impl Files {
+    /// Reads nothing yet.
+    pub(crate) fn open(location: &str, patience: Patience) -> Result<Self, BackupError> {
+        let location = Location::parse(location)?;
+        let bucket = location.bucket().map(|path| Bucket::open(path, patience));
+        let bucket = bucket.transpose().map_err(BackupError::at(&location))?;
+        Ok(Self { location, bucket })
+    }
+
+    /// Also makes the folder.
+    pub(crate) fn create(location: &str) -> Result<Self, BackupError> {
+        let storage = Location::parse_for_writing(location)?.open();
+        (storage.and_then(|storage| storage.create())).map_err(BackupError::at(location))?;
+        Self::open(location, S3_PATIENT)
+    }
+
+    pub(crate) fn place(&self, name: &str) -> String {
+        self.location.join(name)
+    }
+
     /// A whole file of at most `max` bytes. `None` if there is no such file.
     pub(crate) fn get_small(&self, name: &str, max: u64) -> Result<Option<Vec<u8>>, BackupError> {
         Ok(self.get_all_small(&[name.to_owned()], max)?.pop().flatten())
@@ -35,7 +61,9 @@ impl Repository {
             file.take(max + 1).read_to_end(&mut bytes).map(|_| bytes)
         };
         let all = match &self.bucket {
-            Some(bucket) => bucket.get_all(names, max + 1),
+            Some(bucket) => {
+                (bucket.get_all(names, max + 1)).map_err(BackupError::at(&self.location))?
+            }
             None => names.iter().map(read).collect(),
         };
         let found = names.iter().zip(all).map(|(name, file)| match file {
@@ -62,7 +90,7 @@ impl Repository {
                 folders.insert(path, self.folder(path, true)?);
             }
             let write = |(_, bytes): &(String, Vec<u8>)| {
-                // The folder of the whole repository decides who may read.
+                // The folder of the whole archive decides who may read.
                 let mut draft = tempfile::Builder::new()
                     .prefix(".unfinished-")
                     .permissions(Permissions::from_mode(0o644))
@@ -90,7 +118,7 @@ impl Repository {
         put().map_err(BackupError::at(&self.location))
     }
 
-    /// Opens a folder in the repository, and refuses symbolic links. With a link, an attacker could redirect our writes to other folders.
+    /// Opens a folder in the archive, and refuses symbolic links. With a link, an attacker could redirect our writes to other folders.
     fn folder(&self, path: &Path, may_create: bool) -> io::Result<File> {
         let mut folder = File::open(self.place(""))?;
         for name in path {
