@@ -129,8 +129,16 @@ pub const PROOFS_PER_CALL: usize = 100;
 pub const BACKUP_JOB_BEAT_MAX: Duration = Duration::from_secs(10);
 /// The cluster counts a job as gone, and gives its turn to another, after so many missed reports.
 pub const BACKUP_JOB_BEATS_PER_LEASE: u32 = 5;
-/// A job reads its newest backup back after it has saved the records so many times.
-pub const RECORD_SAVES_PER_READ_BACK: u32 = 5;
+/// How often a job lists its repository, unless it saves records more often.
+pub const REPOSITORY_LOOK_INTERVAL_MAX: Duration = Duration::from_secs(60);
+/// After so many looks, a job reads its newest backup back, and lists the hidden versions.
+pub const LOOKS_PER_READ_BACK: u32 = 5;
+/// How often one pass of the upkeep looks and acts. An erasure in a bucket with versioning needs five rounds.
+pub const UPKEEP_ROUNDS_MAX: u32 = 8;
+/// After this time, a job reads all backups again that can have destroyed material, and dates its report anew.
+pub const ERASURE_REPORTS_APART_MAX: Duration = Duration::from_secs(24 * 3_600);
+/// A job remembers so many records that have ended a key. It keeps the early backups before older ones.
+pub const BACKUP_ENDINGS_MAX: usize = 10_000;
 /// A job that has waited this long for a list of its repository gives up its turn.
 pub const REPOSITORY_SILENCE_MAX: Duration = Duration::from_secs(120);
 /// A restore skips more log indexes than this, and no node lags so far.

@@ -34,6 +34,9 @@ pub struct Restoring {
     pub old_nodes: Vec<NodeId>,
     /// When the restored backup was taken.
     pub backup_at: TimeMs,
+    /// Whether the new nodes have the old cluster's repository, and may not take it over.
+    #[serde(default)]
+    pub leaves_repository: bool,
 }
 
 impl fmt::Debug for RestoreSource {

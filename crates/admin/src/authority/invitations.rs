@@ -80,12 +80,17 @@ impl Invitations {
         &self,
         authority: &mut Authority,
         mut restore: Option<RestoreTerms>,
+        takes_over: bool,
         me: Option<&str>,
     ) -> Result<Vec<PathBuf>, Error> {
         let (plan, mut files) = (authority.ledger.plan.clone(), Vec::new());
         let plan = plan.expect("the caller has made a plan");
         for node in authority.ledger.nodes.clone() {
-            let (mut terms, job) = node_terms(&authority.ledger, node, plan.hsm.clone());
+            let (mut terms, mut job) = node_terms(&authority.ledger, node, plan.hsm.clone());
+            if let (Some((_, job)), Some(restore), true) = (&mut job, &restore, takes_over) {
+                // A copy of these settings then takes nothing over for a later incarnation.
+                job.options = format!("{} --take-over={}", job.options, restore.incarnation);
+            }
             terms.restore = restore.as_mut().map(|restore| RestoreTerms {
                 incarnation: restore.incarnation,
                 source: restore.source.take(),

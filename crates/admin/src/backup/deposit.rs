@@ -1,107 +1,158 @@
-//! Fetches one backup from the cluster, and stores it in a repository or a file.
+//! Fetches one backup from the cluster, stores it in a repository or a file, and confirms it.
 
-use super::store::{Store, destination};
-use crate::audit::log::ask_for_root;
+use super::heartbeat::Task;
+use super::job::Job;
+use super::look::View;
+use super::newest::Newest;
+use super::schedule::Kind;
+use super::summary::Summary;
+use crate::audit::log::page;
 use crate::error::Error;
-use crate::limits::{BACKUP_ATTEMPTS_MAX, LATER_INCARNATION_INDEXES_MIN};
-use conclave_backup::{BackupError, Deposit, Deposited, Repository, Survey};
+use crate::limits::{BACKUP_ATTEMPTS_MAX, RECORDS_PER_PAGE};
+use conclave_backup::{BackupError, Deposit, Deposited, Sequel, pieces_of_entries};
 use conclave_client::v1;
-use tokio::task::block_in_place;
+use conclave_env::blocking::block_in_place;
+use std::sync::Arc;
 
-const OVERTAKEN: &str = "a cluster that was restored from this one has written a backup here, so this job writes none. Stop the old nodes, \
-    or give each cluster its own place";
+impl Job {
+    /// Stores a new backup in the repository. The next look finds it verified.
+    pub(super) async fn deposit(&self, view: &View, kind: Kind) -> Result<Arc<Newest>, Error> {
+        let (trust, records_min) = (self.trust(), view.cluster.audit_size);
+        // The job deletes a part only when it has read all backups, so it must be able to open them.
+        let can_open = view.identity.text().is_some() || self.options.recipients.is_empty();
+        let writes_parts = can_open && view.cluster.plans_repositories();
+        let begin = || {
+            let listing = view.repository.list(&trust)?;
+            if !listing.has_marker() {
+                return Err(BackupError::at(&view.id.name)("the repository is gone"));
+            }
+            Deposit::in_repository(
+                (&view.repository, listing),
+                &trust,
+                records_min,
+                writes_parts,
+            )
+        };
+        let stored = self.receive(begin, view.destination()).await;
+        self.heartbeat.note(Task::Store, stored.as_ref().map(drop));
+        let stored = stored?;
+        if kind == Kind::Early {
+            // Without its marker, the backup counts as a regular one.
+            self.tell(block_in_place(|| {
+                Ok(view.repository.mark_early(&stored.name)?)
+            }));
+        }
+        let problem = stored
+            .problems
+            .first()
+            .map(BackupError::at("a shared file cannot be read"));
+        let problem = problem.map(Error::from);
+        self.heartbeat
+            .note(Task::SharedFiles, problem.as_ref().map_or(Ok(()), Err));
+        problem.inspect(|problem| self.host.dialog().warn(&problem.to_string()));
+        let newest = Arc::new(Newest::stored(&stored));
+        self.cache.lock().await.newest = Some(Arc::clone(&newest));
+        self.show(&stored);
+        Ok(newest)
+    }
 
-/// Stores a new backup. `own` is the name of the last one that this job has stored.
-pub(super) async fn deposit(store: &Store, own: Option<&str>) -> Result<Deposited, Error> {
-    find_first_key(store).await?;
-    store.refresh_identity().await?;
-    let Some((repository, survey)) = store.open().await? else {
-        let path = store.options.out.as_deref().unwrap_or_default();
+    /// Stores a new backup in a single file, with the records up to its confirmation.
+    pub(super) async fn deposit_file(&self, path: &str) -> Result<(), Error> {
         let whole = std::path::absolute(path).unwrap_or_else(|_| path.into());
         let destination = v1::BackupDestination {
-            name: format!("{}:{}", store.host.name(), whole.display()),
+            name: format!("{}:{}", self.host.name(), whole.display()),
             ..Default::default()
         };
-        let trust = store.trust();
-        let begin = || Deposit::as_file(path, &store.options.recipients, &trust);
-        return receive(store, begin, destination).await;
-    };
-    check_not_overtaken(store, &repository, &survey, own).await?;
-    let trust = store.trust();
-    let begin = || Deposit::in_repository(&repository, &trust);
-    let stored = receive(store, begin, destination(&survey)).await?;
-    // The shares may have changed meanwhile.
-    store.refresh_identity().await?;
-    store.mend_identity_files(&repository)?;
-    Ok(stored)
-}
+        let trust = self.trust();
+        let begin = || Deposit::as_file(path, &self.options.recipients, &trust);
+        let stored = self.receive(begin, destination).await?;
+        self.show(&stored);
+        let manifest = &stored.verified.manifest;
+        let kept = self.keep_checkpoint(Some(manifest)).await;
+        self.confirm(manifest).await.and(kept)?;
+        if let Some(sequel) = stored.sequel {
+            self.excuse(
+                self.continue_file(sequel, stored.verified.state.audit().size())
+                    .await,
+            );
+        }
+        Ok(())
+    }
 
-async fn receive<'a>(
-    store: &Store,
-    begin: impl Fn() -> Result<Deposit<'a>, BackupError>,
-    destination: v1::BackupDestination,
-) -> Result<Deposited, Error> {
-    let (mut held_max, mut attempts) = (u64::MAX, 0);
-    loop {
-        let mut deposit = begin()?;
-        let request = v1::TakeBackupRequest {
+    pub(super) async fn confirm(&self, manifest: &str) -> Result<(), Error> {
+        let request = v1::ConfirmBackupRequest {
             request_id: Vec::new(),
-            segments_held: deposit.segments_held().min(held_max),
-            destination: Some(destination.clone()),
+            manifest: manifest.to_owned(),
         };
-        let mut pieces = store.client.take_backup(request).await?;
-        let received = async {
-            while let Some(piece) = pieces.next().await? {
-                deposit.push(piece)?;
-            }
-            Ok(())
-        };
-        attempts += 1;
-        match received.await {
-            Ok(()) => return Ok(deposit.finish()?),
-            Err(error) if attempts == BACKUP_ATTEMPTS_MAX => return Err(error),
-            Err(Error::Backup(BackupError::SegmentMissing(number))) => held_max = number,
-            Err(Error::Client(error)) => store
-                .host
-                .dialog()
-                .note(&format!("note: the backup begins again: {error}")),
-            Err(error) => return Err(error),
+        Ok(self.client.confirm_backup(request).await.map(drop)?)
+    }
+
+    /// A single backup is worth having without the records after it. Saving them needs the permission `audit`.
+    pub(super) fn excuse(&self, saved: Result<(), Error>) {
+        if let Err(error) = saved {
+            let note = format!(
+                "note: the backup is whole, but a restore will miss the records after it: {error}"
+            );
+            self.host.dialog().note(&note);
         }
     }
-}
 
-/// Learns the cluster's first key from the succession, if the job was given a later key. The files of a repository are named after it.
-async fn find_first_key(store: &Store) -> Result<(), Error> {
-    let is_one_key = store.options.verifier_key.is_some() && !store.trust().keys().is_succession();
-    if store.options.to.is_none() || !is_one_key {
-        return Ok(());
+    async fn receive<'a>(
+        &self,
+        begin: impl Fn() -> Result<Deposit<'a>, BackupError>,
+        destination: v1::BackupDestination,
+    ) -> Result<Deposited, Error> {
+        let (mut held_max, mut attempts) = (u64::MAX, 0);
+        loop {
+            let mut deposit = block_in_place(&begin)?;
+            let request = v1::TakeBackupRequest {
+                request_id: Vec::new(),
+                segments_held: deposit.segments_held().min(held_max),
+                destination: Some(destination.clone()),
+            };
+            let mut pieces = self.client.take_backup(request).await?;
+            let received = async {
+                while let Some(piece) = pieces.next().await? {
+                    deposit.push(piece)?;
+                }
+                Ok(())
+            };
+            attempts += 1;
+            match received.await {
+                Ok(()) => return Ok(block_in_place(|| deposit.finish())?),
+                Err(error) if attempts == BACKUP_ATTEMPTS_MAX => return Err(error),
+                Err(Error::Backup(BackupError::SegmentMissing(number))) => held_max = number,
+                Err(Error::Client(error)) => {
+                    (self.host.dialog()).note(&format!("note: the backup begins again: {error}"));
+                }
+                Err(error) => return Err(error),
+            }
+        }
     }
-    // The caller may lack the permission `audit`.
-    let named = ask_for_root(&store.client).await;
-    if named.is_ok_and(|(_, trust)| trust.keys().first() != trust.keys().newest()) {
-        store.newest().await?;
-    }
-    Ok(())
-}
 
-/// Fails if the newest backup is from a later incarnation. Its repository must not get the backups of nodes that came back.
-async fn check_not_overtaken(
-    store: &Store,
-    repository: &Repository,
-    survey: &Survey,
-    own: Option<&str>,
-) -> Result<(), Error> {
-    let other = survey.newest.as_deref().filter(|name| own != Some(name));
-    let Some(other) = other.filter(|_| store.options.take_turns) else {
-        return Ok(());
-    };
-    let status = v1::ClusterStatusRequest::default();
-    let applied = store.client.cluster_status(status).await?.applied_index;
-    let read = block_in_place(|| repository.read_back(other, &store.trust(), &store.opener()));
-    if read
-        .is_ok_and(|backup| backup.index.0 > applied.saturating_add(LATER_INCARNATION_INDEXES_MIN))
-    {
-        return Err(BackupError::at(&survey.name)(OVERTAKEN).into());
+    fn show(&self, stored: &Deposited) {
+        self.follow_succession(&stored.verified.succession);
+        self.tell(
+            self.host
+                .show(&Summary::of(&stored.place, &stored.verified), stored.bytes),
+        );
     }
-    Ok(())
+
+    /// Adds the records up to the confirmation. Without them, the backup would look outdated beside any later checkpoint.
+    async fn continue_file(&self, sequel: Sequel, mut next: u64) -> Result<(), Error> {
+        let (size, signed) = self.log_end().await?;
+        self.keep_checkpoint(Some(&signed.checkpoint)).await?;
+        if size.saturating_sub(next) > RECORDS_PER_PAGE.into() {
+            let remedy = "use --to, because one file has no room for so many";
+            return Err(BackupError::at("a busy cluster")(remedy).into());
+        }
+        let mut later = Vec::new();
+        while next < size {
+            let entries = page(&self.client, next..size).await?;
+            next += entries.len() as u64;
+            later.extend(pieces_of_entries(entries));
+        }
+        later.push(signed);
+        Ok(sequel.finish(&later)?)
+    }
 }

@@ -56,11 +56,6 @@ impl ClusterIdentity {
         })
     }
 
-    pub(super) async fn is_current(&self, client: &Client) -> Result<bool, Error> {
-        let status = client.custody_status(v1::CustodyStatusRequest {}).await?;
-        Ok(status.set_id == self.set.as_bytes())
-    }
-
     /// Adds the cluster's recipient to the `given` ones. age cannot mix the two kinds of recipients, so they decide.
     pub(super) fn recipients_with(&self, given: &[String]) -> Vec<String> {
         let is_post_quantum = |recipient: &String| recipient.starts_with(POST_QUANTUM);

@@ -1,23 +1,30 @@
-//! Takes, verifies and drills backups.
+//! Takes, lists, verifies and drills backups.
 //!
-//! The backup job is in layers. `take` has the schedule, and `keeper` takes one backup. It uses `deposit`, `records` and `erasure`,
-//! which share the repository in `store`. `job` tells the cluster how the work goes.
+//! The backup job is a reconciler (docs/adr/0087). Each of its tasks begins with a `look`, and decides by a pure function: `admission`
+//! says whether the job may write, `schedule` whether a backup is due, and `conclave_backup::reconcile` what to delete and to erase.
+//! `deposit`, `records` and `upkeep` act. `heartbeat` tells the cluster what the last look has shown, and `take` runs the tasks.
 
+mod admission;
 mod checkpoint;
+mod cluster;
 mod deposit;
 pub mod drill;
-mod erasure;
+pub mod give_up;
+mod heartbeat;
 mod host;
 pub mod identity;
 mod job;
-mod keeper;
+pub mod list;
+mod look;
+mod newest;
 mod options;
 mod records;
-mod store;
+mod schedule;
 mod summary;
 pub mod take;
+mod upkeep;
 pub mod verify;
 
 pub use host::Host;
-pub use options::Options;
+pub use options::{Options, TakeOver};
 pub use summary::Summary;

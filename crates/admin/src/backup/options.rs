@@ -1,6 +1,7 @@
 //! [`Options`]: what a backup job is told to do.
 
 use crate::error::Error;
+use conclave_core::ClusterId;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -24,9 +25,28 @@ pub struct Options {
     pub keep: Option<NonZeroUsize>,
     pub checkpoint_out: Option<PathBuf>,
     pub verifier_key: Option<String>,
+    pub take_over: Option<TakeOver>,
+}
+
+/// Which incarnation of the cluster may take the repository over from another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TakeOver {
+    Any,
+    For(ClusterId),
 }
 
 impl Options {
+    pub(super) fn grace_ms(&self) -> Option<u64> {
+        self.erase_after.map(ms)
+    }
+
+    /// Returns for how long a mistake can be undone: the grace period, or the time that the kept backups of a schedule span.
+    pub(super) fn undo_ms(&self) -> u64 {
+        let intervals = self.keep.map_or(0, |keep| keep.get() as u64 - 1);
+        let span_ms = self.every.map_or(0, ms).saturating_mul(intervals);
+        span_ms.max(self.grace_ms().unwrap_or(0))
+    }
+
     /// Returns the time between two saves of the records.
     pub(super) fn pause(&self) -> Duration {
         self.records_every.min(self.every.unwrap_or(Duration::MAX))
@@ -54,4 +74,8 @@ impl Options {
                 .map_err(|why| usage(why.to_string(), "change the options --recipient")),
         }
     }
+}
+
+pub(super) fn ms(time: Duration) -> u64 {
+    time.as_millis().try_into().unwrap_or(u64::MAX)
 }

@@ -1,30 +1,25 @@
 //! Runs the backup job: once, or on a schedule.
 
+use super::cluster::Cluster;
+use super::heartbeat::Task;
 use super::host::Host;
-use super::job::Task;
-use super::keeper::Keeper;
+use super::job::Job;
+use super::look::View;
 use super::options::Options;
-use super::store::Store;
+use super::records::Records;
+use super::schedule::{Kind, Schedule, Situation};
+use super::upkeep::Upkeep;
 use crate::context::Context;
 use crate::error::Error;
 use crate::limits::{
-    BACKUP_LOOK_INTERVAL, EARLY_BACKUPS_APART, RECORD_SAVES_PER_READ_BACK, RENEWAL_LOOK_INTERVAL,
+    BACKUP_LOOK_INTERVAL, LOOKS_PER_READ_BACK, RENEWAL_LOOK_INTERVAL, REPOSITORY_LOOK_INTERVAL_MAX,
 };
 use crate::renew::keep_current;
 use conclave_env::Entropy;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
-
-/// When a schedule may next do each of its tasks.
-struct Due {
-    retry: Instant,
-    early: Instant,
-    read_back: Instant,
-    /// Status shows a failed read-back until then, although a new backup has mended it.
-    warns_until: Instant,
-}
+use tokio::time::{Instant, sleep, timeout};
 
 /// Takes one backup. With a schedule, goes on until the future is dropped, and keeps the profile's certificate current.
 pub async fn run(
@@ -34,92 +29,169 @@ pub async fn run(
     context: Context<'_>,
 ) -> Result<(), Error> {
     options.check()?;
-    let store = Store::new(options, host, context.client()?, entropy).await?;
-    let keeper = Arc::new(Keeper::new(store));
-    let store = &keeper.store;
-    let Some(every) = store.options.every else {
-        return keeper.back_up(None).await;
+    let job = Arc::new(Job::new(options, host, context.client()?, entropy).await?);
+    let records = Arc::new(Records::default());
+    let Some(every) = job.options.every else {
+        return Box::pin(once(&job, &records)).await;
     };
-    store.job.look_for_node(&store.client, &*store.host).await;
-    // A backup can take hours, so other tasks save the records and report meanwhile.
-    let (pause, mut tasks) = (store.options.pause(), JoinSet::new());
-    tasks.spawn(follow(keeper.clone(), pause));
-    tasks.spawn(report(keeper.clone()));
-    let (now, read_back) = (Instant::now(), pause * RECORD_SAVES_PER_READ_BACK);
-    let mut next_renewal = now;
-    let mut due = Due {
-        retry: now,
-        early: now,
-        read_back: now + read_back,
-        warns_until: now,
-    };
+    job.heartbeat.look_for_node(&job.client, &*job.host).await;
+    // A backup or an erasure can take hours, so each part of the work has its own task.
+    let mut tasks = JoinSet::new();
+    tasks.spawn(beat(Arc::clone(&job)));
+    tasks.spawn(follow(Arc::clone(&job), Arc::clone(&records)));
+    tasks.spawn(keep_up(Arc::clone(&job), Arc::clone(&records)));
+    tasks.spawn(back_up(job, records, every));
     loop {
-        if Instant::now() >= next_renewal {
-            keep_current(context).await;
-            next_renewal = Instant::now() + RENEWAL_LOOK_INTERVAL;
-        }
-        if store.job.may_work() {
-            work(&keeper, every, &mut due).await;
-            sleep(pause.min(BACKUP_LOOK_INTERVAL)).await;
-        } else {
-            keeper.stand_by().await;
-            sleep(store.job.beat / 10).await;
+        keep_current(context).await;
+        if let Ok(Some(Err(failure))) = timeout(RENEWAL_LOOK_INTERVAL, tasks.join_next()).await {
+            // Otherwise the heartbeat would go on without the work.
+            std::panic::resume_unwind(failure.into_panic());
         }
     }
 }
 
-async fn work(keeper: &Keeper, every: Duration, due: &mut Due) {
-    let (taken, lacks_material) = keeper.last_taken().await;
-    let now = Instant::now();
-    let taken = taken.filter(|taken| taken.elapsed() < every);
-    let (store, pause) = (&keeper.store, keeper.store.options.pause());
-    if taken.is_none() && now >= due.retry {
-        keeper.tell(keeper.back_up(None).await);
-        due.retry = Instant::now() + pause;
-    } else if taken.is_some()
-        && !store.options.no_early_backups
-        && now >= due.early
-        && (lacks_material || keeper.is_material_missing().await)
-    {
-        keeper.tell(keeper.back_up(taken).await);
-        // Early backups take a quarter of the time at most.
-        due.early = now + EARLY_BACKUPS_APART.max(4 * now.elapsed());
-    } else if taken.is_some() && now >= due.read_back {
-        let read = keeper.read_back().await;
-        if read.is_err() {
-            due.warns_until = now + every;
+async fn once(job: &Job, records: &Records) -> Result<(), Error> {
+    if let Some(path) = &job.options.out {
+        return job.deposit_file(path).await;
+    }
+    let newest = job.deposit(&*job.look(false).await?, Kind::Regular).await?;
+    // The shares may have changed meanwhile, and the new custodians need their `.identity` files.
+    let view = job.look(false).await?;
+    let kept = job.keep_checkpoint(Some(&newest.manifest)).await;
+    job.confirm(&newest.manifest).await.and(kept)?;
+    let kept = job.keep_checkpoint(None).await;
+    job.excuse(kept.and(records.save(job, &view).await));
+    Upkeep::default().pass(job, records).await
+}
+
+/// Takes each backup that is due. It waits for no other task, except for a look.
+async fn back_up(job: Arc<Job>, records: Arc<Records>, every: Duration) {
+    let mut schedule = Schedule::new(&job.options, every, Instant::now());
+    loop {
+        let latest = job
+            .latest
+            .lock()
+            .clone()
+            .filter(|_| job.heartbeat.may_work());
+        let Some(view) = latest else {
+            sleep(job.heartbeat.period / 10).await;
+            continue;
+        };
+        let mut due = |view: &View, cluster: &Cluster| {
+            schedule.due(Situation {
+                view,
+                cluster,
+                records: &records.seen.lock(),
+                last_loss: job.heartbeat.last_loss(),
+                now: Instant::now(),
+            })
+        };
+        // Asking the cluster is cheap, and listing the repository is not. The task that looks prints the errors.
+        if let Ok(cluster) = Cluster::ask(&job.client).await
+            && due(&view, &cluster).is_some()
+            && let Ok(view) = job.look(false).await
+            && let Some(kind) = due(&view, &view.cluster)
+        {
+            let begun = Instant::now();
+            let stored = job.tell(Box::pin(job.deposit(&view, kind)).await);
+            schedule.note(
+                kind,
+                begun,
+                stored.as_ref().map(|newest| newest.name.clone()),
+            );
+            if let Some(newest) = stored {
+                let confirmed = settle(&job, &records, &newest.manifest).await;
+                job.heartbeat
+                    .note(Task::Confirm, confirmed.as_ref().copied());
+                job.tell(confirmed);
+            }
         }
-        if read.is_err() || now >= due.warns_until {
-            store.job.note(Task::ReadBack, read.as_ref().copied());
-        }
-        keeper.tell(read);
-        due.read_back = now + (pause * RECORD_SAVES_PER_READ_BACK).max(10 * now.elapsed());
+        sleep(job.options.pause().min(BACKUP_LOOK_INTERVAL)).await;
     }
 }
 
-/// Saves the new records. A job without the turn only looks whether it could take over.
-async fn follow(keeper: Arc<Keeper>, pause: Duration) {
-    let store = &keeper.store;
+/// Saves the records up to a new backup, and confirms it. The backup before it can go then.
+async fn settle(job: &Job, records: &Records, manifest: &str) -> Result<(), Error> {
+    let saved = save_records(job, records).await;
+    job.tell(saved);
+    job.changed.notify_one();
+    let view = job.latest.lock().clone();
+    match view.as_ref().and_then(|view| view.newest.as_ref()) {
+        Some(newest) if newest.manifest == manifest => job.confirm(manifest).await,
+        _ => Ok(()),
+    }
+}
+
+/// Keeps the newest checkpoint, and saves the records up to it.
+async fn save_records(job: &Job, records: &Records) -> Result<(), Error> {
+    let _in_order = records.turn.lock().await;
+    // This comes first, so that a restore knows if the records never reached the repository.
+    let kept = job.keep_checkpoint(None).await;
+    let view = job.look(false).await?;
+    let saved = kept.and(Box::pin(records.save(job, &view)).await);
+    job.heartbeat.note(Task::Records, saved.as_ref().copied());
+    saved
+}
+
+/// Looks at the repository regularly, and saves the new records. A job without the turn only looks whether it could take over.
+async fn follow(job: Arc<Job>, records: Arc<Records>) {
+    let (pause, now) = (job.options.pause(), Instant::now());
+    let interval = pause.min(REPOSITORY_LOOK_INTERVAL_MAX);
+    let (mut save_at, mut stand_by_at, mut read_at) =
+        (now, now, now + interval * LOOKS_PER_READ_BACK);
     loop {
-        if store.job.may_work() {
-            let followed = keeper.follow().await;
-            store.job.note(Task::Records, followed.as_ref().copied());
-            keeper.tell(followed);
-        } else {
-            let location = store.options.to.as_deref().unwrap_or_default();
-            keeper.tell(store.survey(location).map(drop));
-            keeper.tell(store.job.report(&store.client).await.map_err(Into::into));
+        let now = Instant::now();
+        if !job.heartbeat.may_work() {
+            if now >= stand_by_at {
+                job.tell(job.stand_by().await);
+                job.tell(job.heartbeat.report(&job.client).await.map_err(Into::into));
+                stand_by_at = now + interval;
+            }
+            save_at = now;
+            sleep(job.heartbeat.period / 10).await;
+            continue;
         }
-        sleep(pause).await;
+        stand_by_at = now;
+        if now >= read_at {
+            job.tell(job.look(true).await);
+            read_at = now + (interval * LOOKS_PER_READ_BACK).max(10 * now.elapsed());
+        }
+        if now >= save_at {
+            job.tell(save_records(&job, &records).await);
+            save_at = now + pause;
+        } else {
+            job.tell(job.look(false).await);
+        }
+        sleep(interval).await;
+    }
+}
+
+/// Deletes and erases whenever the backups have changed, or a destruction is due. Hidden versions change unseen, so also regularly.
+async fn keep_up(job: Arc<Job>, records: Arc<Records>) {
+    let (mut upkeep, interval) = (
+        Upkeep::default(),
+        job.options.pause().min(REPOSITORY_LOOK_INTERVAL_MAX),
+    );
+    loop {
+        drop(timeout(interval * LOOKS_PER_READ_BACK, job.changed.notified()).await);
+        if job.heartbeat.may_work() && job.latest.lock().is_some() {
+            // If the cluster's log contradicts the kept checkpoint, all backups stay as they are.
+            let passed = match job.keep_checkpoint(None).await {
+                Ok(()) => Box::pin(upkeep.pass(&job, &records)).await,
+                contradicted => contradicted,
+            };
+            job.heartbeat.note(Task::Upkeep, passed.as_ref().copied());
+            job.tell(passed);
+        }
+        sleep(job.heartbeat.period / 10).await;
     }
 }
 
 /// Tells the cluster that the job runs. The other tasks print the errors of a cluster that does not answer.
-async fn report(keeper: Arc<Keeper>) {
-    let store = &keeper.store;
+async fn beat(job: Arc<Job>) {
     loop {
-        let next = Instant::now() + store.job.beat;
-        drop(store.job.report(&store.client).await);
-        tokio::time::sleep_until(next).await;
+        let begun = Instant::now();
+        drop(job.heartbeat.report(&job.client).await);
+        job.heartbeat.wait(begun).await;
     }
 }

@@ -72,7 +72,9 @@ impl Draft {
         authority.ledger.nodes.clone_from(&plan.founders);
         authority.ledger.plan = Some(plan.clone());
         authority.ledger.names.extend(self.hosts);
-        let invitations = self.invitations.invite_all(&mut authority, None, None)?;
+        let invitations = self
+            .invitations
+            .invite_all(&mut authority, None, false, None)?;
         authority.save()?;
         Ok(Planned {
             cluster_id: cluster.to_string(),

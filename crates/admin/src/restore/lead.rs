@@ -30,6 +30,12 @@ impl Restore {
         while let Some(missing) = self.step(&mut admitter, sender.as_mut(), context).await? {
             admitter.pause(&mut waiting, &missing).await?;
         }
+        if lacks_repository(&admitter.authority.ledger) {
+            context.dialog.warn(
+                "the restored cluster takes NO BACKUPS, because the repository stays the old cluster's. Unless this is a rehearsal, add \
+                 --take-over to BACKUP_OPTIONS in /etc/conclave/backup.env on the nodes, and restart conclaved-backup",
+            );
+        }
         // Only now: somebody who gives the restore up may need the old nodes.
         let restoring = admitter.authority.ledger.restoring.take();
         let old_nodes = restoring.map(|restoring| restoring.old_nodes);
@@ -118,7 +124,7 @@ async fn unfinished(client: &Client, ledger: &Ledger) -> Result<Option<String>, 
         return Ok(Some(format!("{needed} custodians to unseal {sealed}")));
     }
     let restored_ms = (ledger.restoring.as_ref()).map_or(0, |restoring| restoring.backup_at.0);
-    let has_job = ledger.plan.iter().any(|plan| plan.backup.is_some());
+    let has_job = ledger.plan.iter().any(|plan| plan.backup.is_some()) && !lacks_repository(ledger);
     let is_old = text::time(recovery.backup_at.as_ref()) == text::time_ms(restored_ms);
     Ok((has_job && is_old).then(|| {
         let problems = recovery.warnings.iter().flat_map(|line| ["\n  ", line]);
@@ -127,6 +133,10 @@ async fn unfinished(client: &Client, ledger: &Ledger) -> Result<Option<String>, 
             problems.collect::<String>()
         )
     }))
+}
+
+fn lacks_repository(ledger: &Ledger) -> bool {
+    (ledger.restoring.as_ref()).is_some_and(|restoring| restoring.leaves_repository)
 }
 
 fn endpoints(ledger: &Ledger) -> Vec<String> {

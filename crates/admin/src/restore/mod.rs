@@ -16,6 +16,7 @@ use serde::Serialize;
 use std::path::PathBuf;
 use std::time::Duration;
 
+#[expect(clippy::struct_excessive_bools, reason = "each is an option")]
 pub struct Restore {
     /// The repository. The first new node reads it under the same name.
     pub from: String,
@@ -34,6 +35,8 @@ pub struct Restore {
     pub again: bool,
     /// The repository of the new nodes, or `none`. `None` for the same repository.
     pub backup_to: Option<String>,
+    /// Whether the new nodes may write into a repository that an earlier incarnation owns.
+    pub takes_over: bool,
     /// For the certificates of all nodes, besides their own hosts.
     pub hosts: Vec<String>,
     pub hsm: HsmChoice,

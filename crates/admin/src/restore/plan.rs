@@ -32,7 +32,7 @@ impl Restore {
         let (reading, plan) = loop {
             let reading = block_in_place(|| Reading::of(self, opener, context.clock.now()))?;
             let plan = self.choose(&reading, ledger)?;
-            dialog.explain(&summary(&reading, &plan));
+            dialog.explain(&summary(&reading, &plan, self.takes_over));
             if reading.source.losses > 0 && !self.accepts_loss {
                 return Err(Error::NothingDone {
                     problem: "this restore loses changes that the old cluster has confirmed"
@@ -76,7 +76,8 @@ impl Restore {
         let profile = context.profile;
         let is_enrolled = profile.enrolled().is_some() && profile.cluster() == Some(cluster);
         let me = profile.principal().ok().filter(|_| is_enrolled);
-        let files = (self.invitations).invite_all(&mut authority, terms, me.as_deref())?;
+        let files =
+            (self.invitations).invite_all(&mut authority, terms, self.takes_over, me.as_deref())?;
         authority.save()?;
         dialog.explain(&next_steps(&authority.ledger.nodes, &files));
         Ok(authority)
@@ -157,10 +158,13 @@ impl Restore {
         }
         ledger.names.extend(self.hosts.iter().cloned());
         ledger.nodes = std::mem::take(&mut plan.founders);
+        let is_same = |(_, repository): &(_, String)| *repository == reading.source.place;
+        let leaves_repository = !self.takes_over && plan.backup.as_ref().is_some_and(is_same);
         ledger.plan = Some(plan);
         ledger.restoring = Some(Restoring {
             old_nodes,
             backup_at: reading.taken_at,
+            leaves_repository,
         });
     }
 }
@@ -181,9 +185,14 @@ async fn running(reading: &Reading, context: Context<'_>) -> Option<String> {
     (!names.is_empty()).then(|| names.join(", "))
 }
 
-fn summary(reading: &Reading, plan: &Plan) -> String {
+fn summary(reading: &Reading, plan: &Plan, takes_over: bool) -> String {
     let backups = match &plan.backup {
         None => "none".to_owned(),
+        Some((_, repository)) if *repository == reading.source.place && !takes_over => {
+            format!(
+                "NONE, because {repository} stays the old cluster's. Unless this is a rehearsal, add --take-over"
+            )
+        }
         Some((_, repository)) if plan.protects_backups => repository.clone(),
         Some((_, repository)) => format!("{repository}, in clear (manual: Backups)"),
     };

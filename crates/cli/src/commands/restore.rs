@@ -16,17 +16,19 @@ use std::path::PathBuf;
 
 const HELP: &str = "\
 Examples:
-  conclave backup restore --from /mnt/backups/kms
-  conclave backup restore --from s3://backups/kms --node kms4.example.net,kms5.example.net,kms6.example.net
-  conclave backup restore --from /mnt/backups/kms --undo payments/cards
+  conclave backup restore --from /mnt/backups/kms --take-over
+  conclave backup restore --from s3://backups/kms --take-over --node kms4.example.net,kms5.example.net,kms6.example.net
+  conclave backup restore --from /mnt/backups/kms --take-over --undo payments/cards
 
 A custodian runs this, and needs nothing but their profile. The command verifies the newest backup, shows what is lost, and asks. Then it \
 writes an invitation for each new node. If this machine does not have the cluster's authority, it makes a new one, and invites the \
-administrators and the custodians, too. It ends when all nodes vote and are unsealed, and a new backup is stored. If it is interrupted, \
+administrators and the custodians, too. It ends when all nodes vote and are unsealed, and a new backup is stored. Without --take-over, \
+the new nodes write nothing into the old cluster's repository. If it is interrupted, \
 run it again. The manual (Disaster recovery) has all steps.";
 
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an option")]
 pub(crate) struct RestoreArgs {
     /// The repository: a directory or `s3://BUCKET/PREFIX`. The first new node reads it under the same name
     #[arg(long, value_name = "PLACE")]
@@ -58,6 +60,9 @@ pub(crate) struct RestoreArgs {
     /// Where the new nodes keep their backups, or `none` [default: the same repository]
     #[arg(long, value_name = "PLACE")]
     backup_to: Option<String>,
+    /// Let the new nodes write into the old cluster's repository, which that cluster then loses. Never in a rehearsal
+    #[arg(long)]
+    take_over: bool,
     /// One more DNS name or IP address for the certificates of all nodes, such as that of a load balancer
     #[arg(long = "name", value_name = "HOST", value_parser = host, value_delimiter = ',')]
     names: Vec<String>,
@@ -85,6 +90,7 @@ pub(crate) async fn run(args: RestoreArgs, session: &Session) -> Result<(), CliE
         has_agreed: args.yes,
         again: args.again,
         backup_to: args.backup_to,
+        takes_over: args.take_over,
         hosts: args.names,
         hsm: args.hsm.choice(),
         share: args.opening.share.options(),

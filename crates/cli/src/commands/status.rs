@@ -197,7 +197,16 @@ json_of! {
     }
     v1::Recovery as recovery {
         versions_without_backup, data_keys_without_backup, backup_faults, custodians_needed, custodians_able, voters, warnings,
+        level, incarnation, repositories,
         backup_at: show::time(recovery.backup_at.as_ref()),
+        now: show::time(recovery.now.as_ref()),
+    }
+    v1::PlannedRepository as repository {
+        repository_id, name, location, only_machine, backup_set_id, backup_index, undo_ms, erased_revision,
+        looked_at: show::time(repository.looked_at.as_ref()),
+        backup_at: show::time(repository.backup_at.as_ref()),
+        erasure_observed_at: show::time(repository.erasure_observed_at.as_ref()),
+        erasure_due_at: show::time(repository.erasure_due_at.as_ref()),
     }
 }
 

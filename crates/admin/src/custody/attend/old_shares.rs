@@ -7,12 +7,13 @@ use crate::custody::share::SharePaths;
 use crate::custody::status::named;
 use crate::dialog::Topic;
 use crate::error::Error;
+use crate::text;
 use conclave_client::v1::{self, CustodyStatus, OldSet};
 
 const QUESTION: &str =
     "Have you destroyed your copies of these two files, and shall I delete them here?";
-/// With these, nobody knows whether the newest backup is still there.
-const DOUBTS: [&str; 2] = ["job_problem", "no_job"];
+/// With these, nobody knows whether each repository has a backup for the new shares.
+const DOUBTS: [&str; 4] = ["job_problem", "no_job", "old_shares", "repository_behind"];
 
 impl Attendee<'_> {
     /// Discards each of the custodian's old shares that can go. Returns what is missing.
@@ -37,7 +38,8 @@ impl Attendee<'_> {
                 Some(missing) => _ = self.left.insert(format!("keep your old share of the set {id}, which waits for {missing}")),
                 None if self.questions.answer(&id).is_none() => {
                     // The question may take minutes, so the next look decides again.
-                    self.questions.ask(Topic::DeleteShare, &id, &self.terms(set, status), QUESTION).await?;
+                    let terms = self.terms(set, status, &self.recovery().await?);
+                    self.questions.ask(Topic::DeleteShare, &id, &terms, QUESTION).await?;
                     return Ok(Some("the cluster to answer".to_owned()));
                 }
                 None if self.questions.answer(&id) == Some(true) => self.discard(set).await?,
@@ -82,17 +84,20 @@ impl Attendee<'_> {
                 ));
             }
         }
-        let status = self
-            .client
-            .cluster_status(v1::ClusterStatusRequest::default())
-            .await?;
-        let faults = status.recovery.unwrap_or_default().backup_faults;
+        let faults = self.recovery().await?.backup_faults;
         let is_in_doubt =
             !set.abandoned && faults.iter().any(|fault| DOUBTS.contains(&fault.as_str()));
-        Ok(is_in_doubt.then(|| "a backup job without a problem: see `conclave status`".to_owned()))
+        Ok(is_in_doubt.then(|| "a backup job without a problem in each repository, unless it is given up: see `conclave status`".to_owned()))
     }
 
-    fn terms(&self, set: &OldSet, status: &CustodyStatus) -> String {
+    async fn recovery(&self) -> Result<v1::Recovery, Error> {
+        let status = self
+            .client
+            .cluster_status(v1::ClusterStatusRequest::default());
+        Ok(status.await?.recovery.unwrap_or_default())
+    }
+
+    fn terms(&self, set: &OldSet, status: &CustodyStatus, recovery: &v1::Recovery) -> String {
         let kept = self.shares.paths_of(&set.set_id);
         let files = if self.is_usual(set) {
             &self.shares.0
@@ -112,7 +117,13 @@ impl Attendee<'_> {
             "is replaced, and the newest backup does not need it.\nOlder backups open only with it. If somebody keeps copies, such as \
              tapes, have them make a new one first."
         };
-        format!("Your share of the set {id} {why}\n  {share}\n  {identity}")
+        let is_needed = !set.abandoned && !status.backup_set_id.is_empty();
+        let cost = if is_needed {
+            cost(recovery)
+        } else {
+            String::new()
+        };
+        format!("Your share of the set {id} {why}{cost}\n  {share}\n  {identity}")
     }
 
     /// Deletes the files, and records this. The files go first: the audit log must not say that a share is destroyed while it lies here.
@@ -151,4 +162,29 @@ impl Attendee<'_> {
             .as_ref()
             .is_some_and(|sender| sender.share.set.set_id.as_bytes()[..] == set.set_id)
     }
+}
+
+/// Says what the discarding ends, and until when each repository has promised an undo that needs the old share.
+fn cost(recovery: &v1::Recovery) -> String {
+    let promises = recovery.repositories.iter().filter_map(|repository| {
+        // The rekey came before this backup.
+        let taken_ms = u64::try_from(repository.backup_at?.seconds).ok()? * 1_000;
+        let until = text::time_ms(taken_ms.saturating_add(repository.undo_ms));
+        (repository.undo_ms > 0).then(|| {
+            format!(
+                "\n{} keeps backups for such an undo until {until} at the latest.",
+                repository.name
+            )
+        })
+    });
+    let promises: String = promises.collect();
+    let advice = if promises.is_empty() {
+        ""
+    } else {
+        " To keep this undo, answer no, and attend again later."
+    };
+    format!(
+        "\nOnce too few of these shares are left, NO RESTORE CAN UNDO a mistake from before the rekey: a key that was deactivated, \
+         compromised or destroyed, or a data key that was deleted.{promises}{advice}"
+    )
 }

@@ -2,6 +2,7 @@
 
 pub(super) mod drill;
 pub(super) mod identity;
+pub(super) mod repositories;
 pub(super) mod take;
 
 use crate::error::CliError;

@@ -8,9 +8,11 @@ use crate::session::Session;
 use async_trait::async_trait;
 use clap::Args;
 use conclave_admin::Dialog;
-use conclave_admin::backup::{Host, Options, Summary, take};
-use conclave_backup::{BackupError, Repository, machine_name};
-use conclave_env::os::OsEntropy;
+use conclave_admin::backup::{Host, Options, Summary, TakeOver, take};
+use conclave_backup::storage::{Location, Storage, machine_name};
+use conclave_core::{ClusterId, TimeMs};
+use conclave_env::Clock as _;
+use conclave_env::os::{OsClock, OsEntropy};
 use serde_json::json;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -29,7 +31,9 @@ A schedule also takes a backup soon after a key was created, rotated or imported
 A backup has all keys, wrapped, and the audit log without its archived part. To restore it, you need the shares of the present \
 custodians. S3 is configured with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT. See the manual (Backups).";
 
+// The package's unit has a schedule, and the operator's options come after it.
 #[derive(Debug, Args)]
+#[command(args_override_self = true)]
 #[expect(clippy::struct_excessive_bools, reason = "each is an option")]
 pub(crate) struct TakeArgs {
     /// Write the backup into one new file, without a repository
@@ -62,7 +66,7 @@ pub(crate) struct TakeArgs {
     /// This machine also runs a node, so status warns if the repository is on its disk [default: find out by the nodes' addresses]
     #[arg(long, requires = "every")]
     beside_node: bool,
-    /// Delete all but this many backups [default: delete none]
+    /// Delete all but this many backups, and keep those that an undo needs for --erase-after [default: delete none]
     #[arg(long, value_name = "COUNT")]
     keep: Option<NonZeroUsize>,
     /// Replace this file with the newest signed checkpoint each time; keep it apart from the backups
@@ -71,6 +75,11 @@ pub(crate) struct TakeArgs {
     /// Accept only backups that this verifier key or succession leads to [default: what the node names]
     #[arg(long, value_name = "KEY", value_parser = conclave_backup::read_verifier_key)]
     verifier_key: Option<String>,
+    /// Take the repository over from the cluster that this one was restored from. Never in a rehearsal. With a value, only if the
+    /// cluster is this incarnation
+    #[arg(long, value_name = "INCARNATION", value_parser = take_over, num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "", conflicts_with = "out")]
+    take_over: Option<TakeOver>,
 }
 
 struct ThisMachine(Output);
@@ -90,9 +99,19 @@ pub(crate) async fn run(args: TakeArgs, session: &Session) -> Result<(), CliErro
         keep: args.keep,
         checkpoint_out: args.checkpoint_out,
         verifier_key: args.verifier_key,
+        take_over: args.take_over,
     };
     let host = Arc::new(ThisMachine(session.output));
     take::run(options, host, &OsEntropy::new(), session.context()).await
+}
+
+fn take_over(text: &str) -> Result<TakeOver, &'static str> {
+    let incarnation = hex::decode(text)
+        .ok()
+        .and_then(|bytes| ClusterId::from_slice(&bytes));
+    let any = text.is_empty().then_some(TakeOver::Any);
+    (incarnation.map(TakeOver::For).or(any))
+        .ok_or("an incarnation has 32 hexadecimal digits: see `conclave status --output json`")
 }
 
 #[async_trait]
@@ -106,8 +125,12 @@ impl Host for ThisMachine {
         UdpSocket::bind(format!("{host}:0")).await.is_ok()
     }
 
-    fn repository(&self, location: &str, recipients: &[String]) -> Result<Repository, BackupError> {
-        Repository::create(location, recipients)
+    fn storage(&self, location: &Location) -> std::io::Result<Arc<dyn Storage>> {
+        location.open()
+    }
+
+    fn now(&self) -> TimeMs {
+        OsClock.now()
     }
 
     fn dialog(&self) -> &dyn Dialog {

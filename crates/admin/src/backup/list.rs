@@ -1,0 +1,91 @@
+//! Lists the backups of a repository, each with its shares and its health.
+
+use super::identity::Opener;
+use super::summary::Summary;
+use crate::context::Context;
+use crate::custody::share::ShareOptions;
+use crate::error::Error;
+use crate::limits::DISCOVERY_MAX;
+use conclave_backup::{Source, Trust};
+use conclave_client::v1::{CustodyStatus, CustodyStatusRequest};
+use conclave_core::Custody;
+use conclave_env::blocking::block_in_place;
+use serde::Serialize;
+
+#[derive(Serialize)]
+pub struct Listed {
+    pub name: String,
+    pub bytes: u64,
+    pub early: bool,
+    pub health: Health,
+    /// Why the backup does not verify.
+    pub problem: Option<String>,
+    /// `None` if it does not verify.
+    pub backup: Option<Summary>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Health {
+    /// The backup verifies, and the present shares unseal it.
+    Good,
+    /// It verifies, and no cluster has said whether its shares still exist.
+    Verified,
+    /// It verifies, and enough custodians still keep its old shares.
+    OldShares,
+    /// It verifies, but too few custodians keep its shares, or the cluster never had them.
+    SharesGone,
+    /// It is damaged, or cannot be read or opened.
+    Bad,
+}
+
+/// Verifies each backup, the oldest first. Of the shared segments, checks only that they are there.
+pub async fn run(
+    location: &str,
+    share: &ShareOptions,
+    verifier_key: Option<&str>,
+    context: Context<'_>,
+) -> Result<Vec<Listed>, Error> {
+    let opener = Opener::new(location, share, verifier_key, context).await?;
+    let trust = Trust::new(&opener.verifier_key)?;
+    let custody = async {
+        let client = context.profile.connect(DISCOVERY_MAX).ok()?;
+        client.custody_status(CustodyStatusRequest {}).await.ok()
+    };
+    let custody = custody.await;
+    block_in_place(|| {
+        let source = Source::find(location, opener.identity.clone(), &trust)?;
+        let listing = source.listing();
+        let listed = listing.backups().map(|backup| {
+            let verified = source.verify_other(backup, &trust);
+            let found = verified.as_ref().ok();
+            let shares = found.and_then(|verified| verified.state.custody());
+            Listed {
+                name: backup.name.to_owned(),
+                bytes: listing.file(backup.name).map_or(0, |file| file.bytes),
+                early: listing.is_early(backup.name),
+                health: shares.map_or(Health::Bad, |shares| health(shares, custody.as_ref())),
+                problem: verified.as_ref().err().map(ToString::to_string),
+                backup: found.map(|verified| Summary::of(&source.place_of(backup), verified)),
+            }
+        });
+        Ok(listed.collect())
+    })
+}
+
+fn health(shares: &Custody, cluster: Option<&CustodyStatus>) -> Health {
+    let Some(cluster) = cluster else {
+        return Health::Verified;
+    };
+    let old = cluster
+        .old_sets
+        .iter()
+        .find(|old| old.set_id == shares.set.as_bytes());
+    if cluster.set_id == shares.set.as_bytes() {
+        Health::Good
+    } else if old.is_some_and(|old| old.kept_by.len() >= shares.threshold.into()) {
+        Health::OldShares
+    } else {
+        Health::SharesGone
+    }
+}
