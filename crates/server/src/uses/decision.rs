@@ -4,8 +4,9 @@ use super::delivery::Delivery;
 use crate::callers::{Asker, Caller};
 use crate::error::ServiceError;
 use conclave_core::{
-    Algorithm, Call, Denial, Direction, EncryptionContext, Key, KeyId, KeyName, Operation, Origin,
-    Permission, Protection, State, UsePermit, UseRecord, UsedKey, VersionNumber, Wrapped,
+    Algorithm, Call, Denial, Direction, EncryptionContext, Key, KeyId, KeyName, KeyState,
+    Operation, Origin, Permission, Protection, State, UsePermit, UseRecord, UsedKey, VersionNumber,
+    Wrapped,
 };
 use conclave_keystore::VersionRef;
 use conclave_proto::VAULT_CONTEXT;
@@ -162,6 +163,42 @@ impl Named {
             self.version,
         );
         decision.noted_in(&mut record.key)
+    }
+
+    /// The key's other versions with which the caller may make codes, newest first. Each use is still decided by itself.
+    pub(crate) fn other_mac_versions(
+        &self,
+        state: &State,
+        caller: &Caller,
+        max: usize,
+    ) -> Vec<Self> {
+        let context = EncryptionContext::default();
+        let call = Call {
+            context: Some(&context),
+            ..caller.call(state)
+        };
+        let (operation, name) = (Operation::GenerateMac, &self.name);
+        let permit =
+            |version| state.decide_use(&call, operation, Direction::Protect, name, version);
+        let Ok(named) = permit(self.version) else {
+            return Vec::new();
+        };
+        let key = state.keys().by_id(named.info.id);
+        let active: Vec<_> = key
+            .iter()
+            .flat_map(|key| key.versions.iter())
+            .filter(|(number, version)| {
+                *number != named.number && version.state == KeyState::Active
+            })
+            .map(|(number, _)| Some(number))
+            .collect();
+        let newest = active.into_iter().rev().take(max);
+        let usable = newest.filter(|version| permit(*version).is_ok());
+        let other = |version| Self {
+            name: name.clone(),
+            version,
+        };
+        usable.map(other).collect()
     }
 
     pub(super) fn decide_as_vault(

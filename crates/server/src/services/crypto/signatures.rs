@@ -4,8 +4,9 @@ use super::batches::{batch_calls, each, in_all_or_none, only, read_items};
 use super::{CryptoApi, check_message};
 use crate::callers::Caller;
 use crate::error::ServiceError;
+use crate::limits::{BATCH_ITEMS_MAX, OTHER_VERSIONS_MAX};
 use crate::services::convert;
-use crate::uses::{Chosen, Codes, HmacAsVault, Results, Signatures, Task};
+use crate::uses::{Chosen, Codes, HmacAsVault, Named, Results, Signatures, Task};
 use conclave_core::Algorithm;
 use conclave_crypto::sign::{Input, Scheme};
 use conclave_crypto::vault::HmacHash;
@@ -203,15 +204,12 @@ impl CryptoApi {
                 Ok((group, &*it.message))
             },
         );
-        let make = |group: usize, messages| Codes {
-            key: &keys[group],
-            task: Task::Make(messages),
-        };
         let answer = |mac, chosen: &Chosen| wire::GenerateMacResponse {
             mac,
             key: chosen.name.to_string(),
             key_id: chosen.id.as_bytes().to_vec(),
             version: chosen.number.0,
+            other_versions: Vec::new(),
         };
         if let Some(hashes) = in_all_or_none("vault_hash", hashes)? {
             let make = |group: usize, messages: Vec<_>| HmacAsVault {
@@ -224,7 +222,51 @@ impl CryptoApi {
                 .run_items(caller, items, make, |mac, (chosen, _)| answer(mac, chosen))
                 .await);
         }
-        Ok(self.0.run_items(caller, items, make, answer).await)
+        let others = self.other_versions(caller, groups, &keys)?;
+        // The codes of other versions follow all items. `owners` has the item of each.
+        let (mut owners, mut more) = (Vec::new(), Vec::new());
+        for (owner, item) in items.iter().enumerate() {
+            if let Ok((group, message)) = item {
+                for other in 0..others[*group].len() {
+                    owners.push(owner);
+                    more.push(Ok(((*group, Some(other)), *message)));
+                }
+            }
+        }
+        let count = items.len();
+        let named = |(group, message)| ((group, None), message);
+        let all = items.into_iter().map(|item| item.map(named)).chain(more);
+        let make = |(group, other): (usize, Option<usize>), messages| Codes {
+            key: other.map_or(&keys[group], |other| &others[group][other]),
+            task: Task::Make(messages),
+        };
+        let mut codes = self.0.run_items(caller, all.collect(), make, answer).await;
+        for (owner, other) in owners.into_iter().zip(codes.split_off(count)) {
+            if let (Ok(code), Ok(other)) = (&mut codes[owner], other) {
+                code.other_versions.push(other);
+            }
+        }
+        Ok(codes)
+    }
+
+    /// For each group, the versions that `all_versions` adds.
+    fn other_versions(
+        &self,
+        caller: &Caller,
+        groups: &[wire::BatchGenerateMacRequest],
+        keys: &[Named],
+    ) -> Result<Vec<Vec<Named>>, ServiceError> {
+        let items: usize = groups.iter().map(|group| group.items.len()).sum();
+        let room = (BATCH_ITEMS_MAX / items.max(1)).saturating_sub(1);
+        let max = room.min(OTHER_VERSIONS_MAX);
+        let of_group = |(group, key): (&wire::BatchGenerateMacRequest, &Named)| {
+            if !group.all_versions {
+                return Ok(Vec::new());
+            }
+            let replica = self.0.replica.get()?;
+            Ok(replica.with_state(|state| key.other_mac_versions(state, caller, max)))
+        };
+        groups.iter().zip(keys).map(of_group).collect()
     }
 
     pub(super) async fn verify_mac(
