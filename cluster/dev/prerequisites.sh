@@ -18,6 +18,7 @@
 #   prerequisites.sh venv              the Python for the tests of the Python client
 #   prerequisites.sh clients           the folder with the clients of the doors
 #   prerequisites.sh ansible           the folder with Ansible
+#   prerequisites.sh sqlalchemy-2.0    the folder with that series of SQLAlchemy, for the slow tests of the Python client
 #   prerequisites.sh clouds            the Python for the tests of the bridge
 #   prerequisites.sh linters           the folder with ruff and mypy
 #   prerequisites.sh browser           the modules for the tests of the console
@@ -343,6 +344,11 @@ ansible)
     echo "$venv/bin"
     exit
     ;;
+sqlalchemy-2.0)
+    make_venv crates/client/python/tests/sqlalchemy-2.0
+    "$venv/bin/python" -c 'import site; print(site.getsitepackages()[0])'
+    exit
+    ;;
 clouds)
     make_venv crates/bridge/tests
     echo "$venv/bin/python"
@@ -363,7 +369,7 @@ modules)
     echo "$modules"
     exit
     ;;
-*) fail "usage: $0 up|check|test|test-clients|packages|tool NAME|providers|ceph|python [MODULE]|venv|clients|ansible|clouds|linters|browser|modules" ;;
+*) fail "usage: $0 up|check|test|test-clients|packages|tool NAME|providers|ceph|python [MODULE]|venv|sqlalchemy-2.0|clients|ansible|clouds|linters|browser|modules" ;;
 esac
 
 has cargo || fail "cargo is missing: install Rust with https://rustup.rs, open a new shell, and try again"
