@@ -16,7 +16,7 @@ from typing import Any
 
 import harness
 from control_plane import CHART, ENVIRONMENT, create, get, run, start, start_control_plane, tool
-from harness import PROGRAMS, ROOT, free_port, until
+from harness import PROGRAMS, ROOT, free_port, slow, until
 from stand_ins import issue_certificate
 
 CLUSTER_ID = "00112233445566778899001122334455"
@@ -211,6 +211,51 @@ class Chart(unittest.TestCase):
         (container,) = pod["spec"]["containers"]
         self.check_notes("    " + " ".join(container["command"] + container["args"]), "backup take --take-turns --to /backups")
 
+    def test_the_jobs_have_their_own_account_variables_and_volumes(self) -> None:
+        self.create_namespace()
+        of_nodes = {name: EVERYTHING[name] for name in ("extraEnv", "extraVolumes", "extraVolumeMounts")}
+        of_nodes["pod"] = {"serviceAccountName": "nodes"}
+        self.assertIn("share the nodes' account", self.helm("install conclave", backup={"claim": "filer"}, **of_nodes))
+        self.assertEqual(self.objects()["Deployment/backup"]["spec"]["template"]["spec"]["serviceAccountName"], "nodes")
+
+        variable, mount = {"name": "SSL_CERT_FILE", "value": AWKWARD}, {"name": "store", "mountPath": "/etc/store"}
+        volume = {"name": "store", "configMap": {"name": "store", "defaultMode": 0o444}}
+        own = {"serviceAccountName": "007", "extraEnv": [variable], "extraVolumes": [volume], "extraVolumeMounts": [mount]}
+        self.assertNotIn("share the nodes' account", self.helm("upgrade conclave", backup={"claim": "filer"} | own, **of_nodes))
+        objects = self.objects()
+        job, node = (objects[name]["spec"]["template"]["spec"] for name in ("Deployment/backup", "StatefulSet/kms1"))
+        (container,) = job["containers"]
+        self.assertEqual((job["serviceAccountName"], node["serviceAccountName"]), ("007", "nodes"))
+        self.assertEqual((container["env"][-1], container["volumeMounts"][-1], job["volumes"][-1]), (variable, mount, volume))
+        self.assertNotIn("vendor", json.dumps(job).lower())
+        self.assertNotRegex(json.dumps(node), "SSL_CERT_FILE|/etc/store")
+
+    def test_the_budget_names_how_many_nodes_must_stay(self) -> None:
+        """Kubernetes would count `maxUnavailable` from the pods that exist."""
+        self.create_namespace()
+        later = [{"name": f"kms{number}", "id": number} for number in range(2, 6)]
+        for count, must_stay in (1, 0), (2, 2), (3, 2), (5, 4):
+            self.helm("upgrade --install conclave", nodes={"first": ["kms1"], "later": later[: count - 1]})
+            budget = self.objects()["PodDisruptionBudget/nodes"]["spec"]
+            self.assertEqual((budget["minAvailable"], budget.get("maxUnavailable")), (must_stay, None))
+
+    @slow
+    def test_a_release_of_0_3_0_is_upgraded(self) -> None:
+        commit = (ROOT / "chaos/releases/0.3.0/commit").read_text().strip()
+        folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        run("git", "-C", ROOT, "archive", "--output", folder / "chart.tar", f"{commit}:cluster/kubernetes/chart")
+        (folder / "chart").mkdir()
+        run("tar", "-xf", "../chart.tar", cwd=folder / "chart")
+        self.create_namespace()
+        values = REQUIRED | {"backup": {"claim": "filer"}, "pod": {"serviceAccountName": "default"}}
+        run(tool("helm"), "install", "conclave", folder / "chart", "-n", self.namespace, "-f", "-", stdin=json.dumps(values))
+        before = self.admitted("kms1", "kms2", "kms3")
+        self.helm("upgrade conclave --reuse-values")
+        after = self.objects()
+        self.assertEqual(after["PodDisruptionBudget/nodes"]["spec"]["minAvailable"], 2)
+        for name in "Deployment/backup", "Pod/kms1-0":
+            self.assertEqual(after[name]["spec"], before[name]["spec"])
+
     def test_a_cluster_without_first_members_is_restored(self) -> None:
         self.create_namespace()
         nodes = {"first": ["kms1"], "removed": ["kms1"], "later": [{"name": "kms4", "id": 10_000_000_000}]}
@@ -242,6 +287,8 @@ class Chart(unittest.TestCase):
         for name in before:
             if name.startswith("Certificate/kms"):
                 before[name]["spec"]["privateKey"]["rotationPolicy"] = "Never"
+            if name == "PodDisruptionBudget/nodes":
+                before[name]["spec"] = {"selector": before[name]["spec"]["selector"], "minAvailable": 2}
             if not name.startswith(("ConfigMap/", "StatefulSet/", "NetworkPolicy/")):
                 self.assertEqual(after[name]["spec"], before[name]["spec"])
         for section in "cluster", "tls":

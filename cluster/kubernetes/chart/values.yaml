@@ -67,6 +67,12 @@ backup:
   # A job verifies each backup, and needs about as much memory for the keys as a node.
   resources:
     requests: { cpu: 100m, memory: 1Gi }
+  # Your ServiceAccount for the jobs alone, so that the nodes do not get its role in a cloud. If empty, that of the nodes.
+  serviceAccountName: ""
+  # As in a pod, for example for the authority of a private store. The jobs get none of the nodes' variables and volumes.
+  extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
 
 # Kubernetes refuses to change these later.
 storage:

@@ -19,8 +19,11 @@ spec:
       labels:
         app.kubernetes.io/name: conclave-backup
     spec:
-      {{- range $key, $value := omit $.Values.pod "topologySpreadConstraints" }}
+      {{- range $key, $value := omit $.Values.pod "serviceAccountName" "topologySpreadConstraints" }}
       {{ $key }}: {{ toJson $value }}
+      {{- end }}
+      {{- with .serviceAccountName | default $.Values.pod.serviceAccountName }}
+      serviceAccountName: {{ toJson . }}
       {{- end }}
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -43,6 +46,9 @@ spec:
             - { name: CONCLAVE_CA, value: /etc/conclave/ca.crt }
             - { name: CONCLAVE_CERT, value: /etc/conclave/tls.crt }
             - { name: CONCLAVE_CERT_KEY, value: /etc/conclave/tls.key }
+            {{- range .extraEnv }}
+            - {{ toJson . }}
+            {{- end }}
           {{- with .secret }}
           envFrom:
             - secretRef: { name: {{ toJson . }} }
@@ -59,11 +65,17 @@ spec:
             {{- if .claim }}
             - { name: backups, mountPath: /backups }
             {{- end }}
+            {{- range .extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
         - { name: certificate, secret: { secretName: principal.backup, defaultMode: 288 } } # 0440
         - { name: drafts, emptyDir: {} }
         {{- with .claim }}
         - { name: backups, persistentVolumeClaim: { claimName: {{ toJson . }} } }
+        {{- end }}
+        {{- range .extraVolumes }}
+        - {{ toJson . }}
         {{- end }}
 {{- end }}
 {{- end }}

@@ -32,12 +32,16 @@ spec:
     {{- end }}
 ---
 # An evicted node comes back sealed, and counts as unavailable. So a drain waits for the custodians before it evicts the next node.
+# Each node has its own StatefulSet, so `maxUnavailable` would not count a pod that is missing. A single node may go.
+{{- $count := include "conclave.nodes" . | fromYamlArray | len }}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: nodes
 spec:
-  maxUnavailable: 1
+  minAvailable: {{ eq $count 2 | ternary 2 (sub $count 1 | max 0) }}
+  # Deletes the field from a budget that the chart takes over.
+  maxUnavailable: null
   selector:
     matchLabels:
       app.kubernetes.io/name: conclave
