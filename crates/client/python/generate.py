@@ -35,7 +35,9 @@ class Generate(BuildHookInterface):  # type: ignore[type-arg]  # its parameters 
             raise RuntimeError("a part of this package is generated: install it without --editable")
         self._directory = TemporaryDirectory()
         out = Path(self._directory.name)
-        generate(Path(self.root, "../../../proto").resolve(), out)
+        # A source archive has its own copy.
+        packed = Path(self.root, "proto")
+        generate(packed if packed.is_dir() else Path(self.root, "../../../proto").resolve(), out)
         generate_blocking(Path(self.root, "src"), out)
         build_data["force_include"][str(out / "conclave")] = "conclave"
 

@@ -1,6 +1,7 @@
 """The fixture `conclave` comes with the client. It starts a cluster with the keys of keys.toml."""
 
 import json
+import shutil
 from io import BytesIO
 from pathlib import Path
 from typing import Any
@@ -39,9 +40,11 @@ def test_an_erased_customer_is_gone_and_the_others_stay(tmp_path: Path) -> None:
     service = Service(f"sqlite:///{tmp_path}/crm.db")
     for tenant, customer in (("initech", ANN), ("initech", BOB), ("hooli", ANN)):
         call(service, f"POST /{tenant}/customers", customer)
-    for _ in range(2):
-        assert call(service, "DELETE /initech/customers/auth0|1")["state"] in ("scheduled", "destroyed")
-    assert call(service, "GET /initech/customers") == [{"login": "auth0|1", "erased": True}, BOB]
-    assert call(service, "GET /initech/customers?email=ann@example.com") == []
+    backup = Service(f"sqlite:///{shutil.copy(tmp_path / 'crm.db', tmp_path / 'backup.db')}")
+    assert [len(call(service, "DELETE /initech/customers/auth0|1")["erased"]) for _ in range(2)] == [1, 0]
+    assert call(service, "GET /initech/customers") == [BOB]
+    assert call(backup, "GET /initech/customers") == [{"login": "auth0|1", "erased": True}, BOB]
     assert call(service, "GET /hooli/customers") == [ANN]
-    call(service, "POST /initech/customers", ANN, status="410 Gone")
+    # Somebody who returns gets a new key.
+    call(service, "POST /initech/customers", ANN)
+    assert call(service, "GET /initech/customers?email=ann@example.com") == [ANN]

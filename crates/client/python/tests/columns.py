@@ -20,6 +20,7 @@ from conclave import Client, person_key, v1
 from conclave.sqlalchemy import Erased, encrypted
 
 PEOPLE = "columns/{tenant}"
+INDEX = "columns/{tenant}/index"
 SECRET = "plaintext-canary"
 
 
@@ -32,9 +33,9 @@ class Customer(Base):
     id: Mapped[int] = mapped_column(primary_key=True)
     tenant: Mapped[str]
     login: Mapped[str]
-    email: Mapped[str | Erased] = encrypted(PEOPLE, person="login", search="columns/{tenant}/index")
-    phone: Mapped[str | Erased | None] = encrypted(PEOPLE, person="login", search="columns/{tenant}/index")
-    photo: Mapped[bytes | Erased | None] = encrypted(PEOPLE, person="login", type=bytes)
+    email: Mapped[str | Erased] = encrypted(PEOPLE, person="login", search=INDEX, movable=True)
+    phone: Mapped[str | Erased | None] = encrypted(PEOPLE, person="login", search=INDEX, movable=True)
+    photo: Mapped[bytes | Erased | None] = encrypted(PEOPLE, person="login", type=bytes, movable=True)
     orders: Mapped[list["Order"]] = relationship(back_populates="customer", order_by="Order.number")
 
 
@@ -132,7 +133,7 @@ class ColumnCase(ClusterCase):
 
 class OnPostgres(ColumnCase):
     def database(self) -> str:
-        return _postgres()
+        return postgres_url()
 
 
 class CountingClient(Client):
@@ -166,5 +167,5 @@ def _shared_keys() -> None:
 
 
 @cache
-def _postgres() -> str:
+def postgres_url() -> str:
     return until_exit(postgres("fsync=off"))

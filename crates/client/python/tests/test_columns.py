@@ -121,7 +121,8 @@ class Calls(ColumnCase):
         def order(n: int) -> Order:
             return Order(number=n, address=str(n), lines=[Line(tenant=self.tenant, number=n, price=n)])
 
-        with self.calls("mac", "encrypt", "encrypt"):
+        # The primary keys of orders and lines are known, so each of their INSERTs has its calls.
+        with self.calls(*["mac", "encrypt"] * 3):
             self.store(*(self.customer(f"p{n}", orders=[order(2 * n), order(2 * n + 1)]) for n in range(2)))
         cases: list[tuple[Any, int]] = [
             (joinedload(Customer.orders).joinedload(Order.lines), 1),

@@ -40,7 +40,7 @@ class Async(ColumnCase):
             await self.use(client)
 
         self.client = client = WaitingClient()
-        write, search, refresh, stream = ["mac", "encrypt", "encrypt"], ["mac", "decrypt"], ["decrypt"], ["decrypt"] * 2
+        write, search, refresh, stream = ["mac", "encrypt"] * 2, ["mac", "decrypt"], ["decrypt"], ["decrypt"] * 2
         with client, self.calls(*write, *search, *refresh, *stream, "decrypt", "mac", "encrypt"):
             asyncio.run(run())
 

@@ -10,7 +10,7 @@ from sqlalchemy.orm import aliased, subqueryload, with_loader_criteria
 from sqlalchemy.schema import CreateSequence
 
 from conclave import errors
-from conclave.sqlalchemy import ColumnError
+from conclave.sqlalchemy import ColumnError, encrypt_column
 
 ANN, BOB = "ann@example.com", "bob@example.com"
 
@@ -75,18 +75,24 @@ class Searches(ColumnCase):
         orders = {it.address: it for it in self.session.scalars(select(Order))}
         self.session.execute(update(Order).where(Order.address == "a").values(number=7))
         self.assertEqual((orders["a"].number, orders["b"].number), (7, 0))
+        self.session.execute(update(Order).where(Order.address.is_not(None)).values(number=8))
+        self.assertEqual((orders["a"].number, orders["b"].number), (8, 8))
 
     def test_a_search_spans_rotations(self) -> None:
         by_email = Customer.email == ANN
         for number in (3, 4):
             self.admin.rotate_key(self.index)
             self.store(self.customer("ann", id=number))
-        with self.calls("mac", "mac"):
+        with self.calls("mac"):
             self.assertEqual(self.find(by_email), [1, 3, 4])
         self.admin.disable_key(self.index, version=1)
         self.assertRaises(errors.KeyDisabled, self.find, by_email)
         self.erase(self.index, version=1)
-        self.assertEqual(self.find(by_email), [3, 4])
+        self.assertRaisesRegex(errors.KeyErased, "still have version 1 .* run encrypt_column", self.find, by_email)
+        self.session.rollback()
+        encrypt_column(self.session, Customer.email)
+        with self.calls("mac"):
+            self.assertEqual(self.find(by_email), [1, 3, 4])
         self.erase(self.index)
         self.assertRaises(errors.KeyErased, self.find, by_email)
 
@@ -121,15 +127,20 @@ class Searches(ColumnCase):
             lambda: Customer.email == bindparam("email"),
             lambda: Customer.email.in_(select(Customer.login)),
             lambda: Customer.photo == b"no index",
-            lambda: run(select(Customer.email)),
+            lambda: run(select(Customer.email).distinct()),
             lambda: run(select(Customer).order_by(Customer.email)),
             lambda: run(select(Customer).order_by("email")),
+            lambda: run(select(Customer.id, Customer.email).order_by(text("2 DESC"))),
+            lambda: run(select(Customer.email.label("mail")).order_by(text("id, mail"))),
+            lambda: run(select(Customer.email).order_by(Customer.email)),
+            lambda: run(insert(Line).from_select(["tenant"], select(Customer))),
+            lambda: run(select(Customer).join(Customer.orders.and_(func.length(Order.address) > 1))),
             lambda: run(select(func.count()).select_from(Customer).group_by(Customer.email)),
             lambda: run(select(Customer).where(func.lower(Customer.email) == SECRET)),
             lambda: run(select(Customer).where(Customer.login == Customer.email)),
             lambda: run(select(Order).options(with_loader_criteria(Order, Order.address == SECRET))),
             lambda: run(lambda_stmt(lambda: select(Order).where(Order.address == secret))),
-            lambda: run(insert(Customer), [row, row]),
+            lambda: run(insert(Customer).prefix_with("OR IGNORE"), [row, row]),
             lambda: run(insert(Customer).values([row, row])),
             lambda: run(insert(table).values(row | {"email": literal(SECRET)})),
             lambda: run(insert(Customer).from_select(["email"], select(Customer.login))),
@@ -139,7 +150,7 @@ class Searches(ColumnCase):
             lambda: run(update(Customer).values(login="x")),
             lambda: run(update(Customer), [{"id": 1, "tenant": "x"}]),
             lambda: run(update(table).values(id=7)),
-            lambda: self.session.bulk_insert_mappings(Customer, [row]),
+            lambda: self.session.bulk_insert_mappings(Customer, [row], return_defaults=True),
             lambda: self.session.bulk_save_objects([Customer(**row)]),
             lambda: self.session.connection().execute(insert(table), row),
             lambda: self.session.connection().execute(select(Order).where(Order.address == SECRET)),

@@ -83,7 +83,7 @@ class Use(Generic[Answer]):
     @cached_property
     def single_request(self) -> Message | None:
         """Has the same id for all clusters. `None` if only a batch can express this use."""
-        if "create_key" in self.terms.fields:
+        if "create_key" in self.terms.fields or "all_versions" in self.terms.fields:
             return None
         request_id = os.urandom(REQUEST_ID_BYTES)
         request: Message = self.kind.single.request_type(request_id=request_id, **self.terms.fields, **self.item)

@@ -25,14 +25,18 @@ class Item:
     aad: Data = field(default=b"", repr=False)
     version: int = 0
     """To encrypt or to make a code. 0 means the primary version."""
+    all_versions: bool = False
+    """To make a code: also under the key's other usable versions, in `other_versions`. Needs nodes of 0.4.0."""
 
 
 def person_key(prefix: str, id: str | int | UUID | bytes | date) -> str:
     """Returns the name of a person's key: `PREFIX/`, and the first 32 hex digits of the SHA-256 of the id in UTF-8.
 
     Any text is an id, such as `auth0|123`. Other types count as in an encrypted column: a number as its decimal digits,
-    and a UUID as `str(id)`, with hyphens. Whoever can guess an id can find its key's name, and the name outlives the
-    key. So prefer random ids to e-mail addresses.
+    and a UUID as `str(id)`, with hyphens.
+
+    Give each person a random id, such as `uuid4()`, and never change it. The name outlives the key, and whoever can
+    guess an id, such as a customer's number or an e-mail address, finds the name and its records in the audit log.
     """
     text = id_text(id)
     if text is None:

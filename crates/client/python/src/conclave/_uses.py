@@ -16,7 +16,7 @@ STREAM = "this ciphertext is a stream: open it with decrypt_stream"
 
 @dataclass(frozen=True)
 class Operation(Generic[Answer]):
-    """How an `Item` becomes a use. The terms depend only on its key, its version and its context."""
+    """How an `Item` becomes a use. The terms depend only on its key, its versions and its context."""
 
     terms: Callable[[Item], Terms[Answer]]
     fields: Callable[[Item], dict[str, bytes]]
@@ -30,7 +30,7 @@ class Operation(Generic[Answer]):
         for item in items:
             if not isinstance(item, Item):
                 raise TypeError(f"each item must be a conclave.Item, not {type(item).__name__}")
-            if (named := (item.key, item.version, item.context)) != last:
+            if (named := (item.key, item.version, item.context, item.all_versions)) != last:
                 last, terms = named, self.terms(item)
             uses.append(Use(terms, self.fields(item)))
         return uses
@@ -49,7 +49,8 @@ def _to_reencrypt(item: Item) -> Terms[v1.ReEncryptResponse]:
 
 
 def _to_mac(item: Item) -> Terms[v1.GenerateMacResponse]:
-    return Terms(kinds.MAC, key=item.key, version=item.version)
+    more = {"all_versions": True} if item.all_versions else {}
+    return Terms(kinds.MAC, key=item.key, version=item.version, **more)
 
 
 def _plaintext(item: Item) -> dict[str, bytes]:

@@ -1,15 +1,18 @@
 """`Field`: one encrypted attribute of a model. It knows the key, the AAD and the index message of each row."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from string import Formatter
-from typing import Any, Final, final
+from typing import Any, Final, NamedTuple, final
 
+from sqlalchemy import Column
 from sqlalchemy.exc import DontWrapMixin
+from sqlalchemy.orm import Mapper
 
 from conclave._items import Item, id_text, person_key
 from conclave.errors import ConclaveError
-from conclave.sqlalchemy import _format
+from conclave.sqlalchemy import _codecs, _format
 
 Row = Mapping[str, Any]
 """What the database has in a row, by the names of the attributes."""
@@ -36,6 +39,21 @@ ERASED: Final = Erased()
 """The value of an attribute whose key is erased. It is not `None`, and it cannot be stored."""
 
 
+@dataclass(frozen=True, kw_only=True)
+class Binding:
+    """What the values of a column were bound to before its model changed. Give only what has changed."""
+
+    schema: str | None = None
+    table: str | None = None
+    column: str | None = None
+    row_id: str | Sequence[str] | None = None
+    """The attributes that have the earlier primary key, in its order."""
+    key: str | None = None
+    person: str | None = None
+    """Empty if the values had no key for each person."""
+    search: str | None = None
+
+
 @dataclass(frozen=True)
 class Declaration:
     """The arguments of `encrypted`."""
@@ -46,46 +64,82 @@ class Declaration:
     unique: bool
     kind: type
     replaces: str | None
-    bound_to: tuple[str, str] | None
+    bound_to: tuple[str | None, ...] | None
+    previous: Binding | None
+    movable: bool
 
-    def tenant(self) -> tuple[str, ...]:
-        """The attributes that stand in braces."""
-        parts = [*Formatter().parse(self.key), *Formatter().parse(self.search or "")]
-        return tuple(dict.fromkeys(name for _, name, _, _ in parts if name is not None))
+
+def in_braces(*templates: str | None) -> tuple[str, ...]:
+    parts = [part for template in templates for part in Formatter().parse(template or "")]
+    return tuple(dict.fromkeys(name for _, name, _, _ in parts if name is not None))
 
 
 class Field:
-    def __init__(self, declared: Declaration, attribute: str, table: str, column: str, row_id: Sequence[str]) -> None:
-        self.declared = declared
-        self.table, self.column = declared.bound_to or (table, column)
-        self.codec = _format.CODECS[declared.kind]
+    def __init__(
+        self, declared: Declaration, mapper: Mapper[Any], attribute: str, column: Column[Any], row_id: Sequence[str]
+    ) -> None:
+        self.declared, self.mapper, self.sql_column = declared, mapper, column
+        *schema, table, name = declared.bound_to or (column.table.name, column.name)
+        self.table, self.column = str(table), str(name)
+        self._schema = (schema[0] or "") if schema else None
+        codec = _codecs.codec_of(declared.kind)
+        assert codec
+        self.codec = codec
         # These are names of attributes. `index` and `plain` are those of the columns that `encrypted` adds.
         self.attribute = attribute
-        self.index = f"{column}_index" if declared.search else None
+        self.index = f"{column.name}_index" if declared.search else None
         self.plain = f"{attribute}_plain" if declared.replaces else None
         self.row_id = tuple(row_id)
-        self.tenant = declared.tenant()
-        self.bound = (*self.row_id, *self.tenant, *([declared.person] if declared.person else []))
+        self.tenant = in_braces(declared.key, declared.search)
+        self.previous = self._earlier(declared.previous) if declared.previous else None
+        self.own_bound = (*self.row_id, *self.tenant, *([declared.person] if declared.person else []))
+        self.bound: tuple[str, ...] = (*self.own_bound, *(self.previous.bound if self.previous else ()))
         """If one of these attributes changes, the value must be encrypted again."""
-        self.context, self.aad_head = _format.context(self.table), _format.aad_head(self.table, self.column)
+        self.context = _format.context(self.table)
         self.naming = (declared.key, declared.person, self.row_id)
         """Fields that agree in this have the same key and the same id in each row."""
 
     def __str__(self) -> str:
-        return f"{self.table}.{self.column}"
+        return f"{self.sql_column.table.name}.{self.sql_column.name}"
 
     def check(self, value: object) -> None:
-        if not _format.is_of_type(value, self.declared.kind):
+        kind = self.declared.kind.__name__
+        if not self.codec.accepts(value):
             raise ColumnError(
-                f"{self} holds {self.declared.kind.__name__}, not {type(value).__name__}: "
+                f"{self} holds {kind}, not {type(value).__name__}: "
                 "convert the value, or give encrypted() another `type`"
             )
+        self.encode(value)
 
-    def index_item(self, row: Row, value: object) -> Item:
-        """The item whose code stands for `value`. Only the tenant's attributes of `row` count."""
-        assert self.declared.search
-        message = _format.index_message(self.table, self.column, self.texts(row, self.tenant), self.codec.encode(value))
-        return Item(message, self._name(self.declared.search, row))
+    def encode(self, value: object) -> bytes:
+        with suppress(*_codecs.FAILURES):
+            return self.codec.encode(value)
+        raise ColumnError(
+            f"{self} cannot hold this {self.declared.kind.__name__}, which would not read back the same: "
+            "use finite numbers, valid Unicode, single members of an enum, and only JSON's types in a dict or list"
+        )
+
+    def schema(self, actual: str) -> str:
+        """The schema that values are bound to, if the table is in `actual`."""
+        return actual if self._schema is None else self._schema
+
+    def index_items(self, schema: str, row: Row, value: object, *, all_versions: bool) -> list[Item]:
+        """The items whose codes may stand for `value`. A writer takes the first. Of `row`, only the tenant counts."""
+        assert self.declared.search and self.codec.canonical
+        key, tenant = self._name(self.declared.search, row), self.texts(row, self.tenant)
+        # Before 0.4.0, no entry was bound to its schema.
+        items = [
+            Item(
+                _format.index_message(bound, self.table, self.column, tenant, self.codec.canonical(value)),
+                key,
+                all_versions=all_versions,
+            )
+            for bound in dict.fromkeys([self.schema(schema), ""])
+        ]
+        if self.previous and all(row[name] is not None for name in self.previous.tenant):
+            earlier = self.previous.index_items(schema, row, value, all_versions=all_versions)
+            items += [item for item in earlier if item not in items]
+        return items
 
     def texts(self, row: Row, attributes: Iterable[str]) -> list[str]:
         texts = []
@@ -115,14 +169,41 @@ class Field:
                 )
         return template.format_map(tenant)
 
+    def _earlier(self, binding: Binding) -> "Field":
+        now, schema = self.declared, self._schema if binding.schema is None else binding.schema
+        declared = replace(
+            now,
+            key=binding.key or now.key,
+            person=now.person if binding.person is None else binding.person,
+            search=binding.search or now.search,
+            bound_to=(
+                *([] if schema is None else [schema]),
+                binding.table or self.table,
+                binding.column or self.column,
+            ),
+            previous=None,
+        )
+        row_id = [binding.row_id] if isinstance(binding.row_id, str) else binding.row_id or self.row_id
+        return Field(declared, self.mapper, self.attribute, self.sql_column, row_id)
 
-def items(cells: Iterable[tuple[Field, Row, bytes]], *, any_key: bool = False) -> list[Item]:
+
+class Cell(NamedTuple):
+    field: Field
+    row: Row
+    schema: str
+    """In which the row is. Empty for the database's default schema."""
+
+    def __str__(self) -> str:
+        return f"{self.field} of row {', '.join(self.field.texts(self.row, self.field.row_id))}"
+
+
+def items(cells: Iterable[tuple[Field, Row, str, bytes]], *, any_key: bool = False) -> list[Item]:
     """The items that encrypt or decrypt these data. The cells of a row mostly follow each other, and share work."""
     found, last_row, last_naming = [], None, None
-    for field, row, data in cells:
+    for field, row, schema, data in cells:
         if row is not last_row or field.naming != last_naming:
             last_row, last_naming = row, field.naming
             aad_tail = _format.aad_tail(field.texts(row, field.row_id))
             key = "" if any_key else field.key(row)
-        found.append(Item(data, key, field.context, field.aad_head + aad_tail))
+        found.append(Item(data, key, field.context, _format.aad_head(schema, field.table, field.column) + aad_tail))
     return found

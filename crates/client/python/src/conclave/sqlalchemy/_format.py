@@ -1,56 +1,46 @@
-"""The stored format (docs/internals/format/column.md). The Rust client has the same in `column.rs`."""
+"""The stored format (docs/internals/format/column.md). The Rust client has that of tables without a schema."""
 
-from collections.abc import Callable, Iterable
-from datetime import date, datetime
-from functools import cache
-from typing import Any, NamedTuple
+from collections.abc import Iterable
+from functools import lru_cache
 
+SCHEMA_MARK = b"\xff\x02"
+"""Begins a value that is bound to its schema. No message begins like this."""
 
-class Codec(NamedTuple):
-    encode: Callable[[Any], bytes]
-    decode: Callable[[bytes], Any]
-
-
-CODECS: dict[type, Codec] = {
-    str: Codec(str.encode, bytes.decode),
-    bytes: Codec(bytes, bytes),
-    int: Codec(lambda number: b"%d" % number, int),
-    date: Codec(lambda day: day.isoformat().encode(), lambda text: date.fromisoformat(text.decode())),
-}
-
-
-def is_of_type(value: object, kind: type) -> bool:
-    """A `bool` would come back as an `int`, and a `datetime` as a `date`."""
-    return isinstance(value, kind) and not isinstance(value, bool | datetime)
+VERSION_BYTES = 4
 
 
 def context(table: str) -> dict[str, str]:
     return {"table": table}
 
 
-def aad_head(table: str, column: str) -> bytes:
-    return _head("conclave/1/column", table, column)
+def aad_head(schema: str, table: str, column: str) -> bytes:
+    return _head("column", schema, table, column)
 
 
 def aad_tail(row_id: Iterable[str]) -> bytes:
     return _fields(map(str.encode, row_id))
 
 
-def index_message(table: str, column: str, tenant: Iterable[str], value: bytes) -> bytes:
-    return _head("conclave/1/column-index", table, column) + _fields([*map(str.encode, tenant), value])
+def index_message(schema: str, table: str, column: str, tenant: Iterable[str], value: bytes) -> bytes:
+    return _head("column-index", schema, table, column) + _fields([*map(str.encode, tenant), value])
 
 
-def index_entry(version: int, mac: bytes) -> bytes:
-    return version.to_bytes(4, "big") + mac
+def index_entry(version: int, mac: bytes = b"") -> bytes:
+    return version.to_bytes(VERSION_BYTES, "big") + mac
 
 
-def key_version(ciphertext: bytes) -> bytes:
-    """The key id and the version in the header of a message."""
-    return ciphertext[2:22]
+def index_version(entry: bytes) -> int:
+    return int.from_bytes(entry[:VERSION_BYTES], "big")
 
 
-@cache
-def _head(*texts: str) -> bytes:
+def key_version(stored: bytes) -> tuple[bool, bytes]:
+    """Whether a value is bound to its schema, and the key id and the version in the header of its message."""
+    return stored.startswith(SCHEMA_MARK), stored.removeprefix(SCHEMA_MARK)[2:22]
+
+
+@lru_cache(maxsize=4096)
+def _head(purpose: str, schema: str, table: str, column: str) -> bytes:
+    texts = (f"conclave/2/{purpose}", schema, table, column) if schema else (f"conclave/1/{purpose}", table, column)
     return _fields(map(str.encode, texts))
 
 

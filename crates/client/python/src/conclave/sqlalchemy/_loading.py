@@ -2,16 +2,19 @@
 
 from collections import defaultdict
 from collections.abc import Collection
+from functools import cache
 from typing import Any
 
-from sqlalchemy.orm import InstanceState, QueryContext, Session
+from sqlalchemy.orm import InstanceState, QueryContext
 
 from conclave.sqlalchemy import _cells
 from conclave.sqlalchemy._field import Field, Row
 from conclave.sqlalchemy._model import Model
+from conclave.sqlalchemy._source import Source
 from conclave.sqlalchemy._types import Ciphertext
 
 State = InstanceState[Any]
+Waiting = dict[State, tuple[Model, list[Field], Source]]
 
 
 def loaded(model: Model, state: State, context: QueryContext | None, *_: object) -> None:
@@ -30,11 +33,11 @@ class Page:
     """
 
     def __init__(self) -> None:
-        self._states: dict[State, tuple[Model, object]] = {}
+        self._states: dict[State, tuple[Model, QueryContext, object]] = {}
 
     def add(self, model: Model, state: State, context: QueryContext) -> None:
         # The session holds objects weakly.
-        self._states[state] = model, state.obj()
+        self._states[state] = model, context, state.obj()
         self._go_last(context)
 
     def invoke(self, context: QueryContext, _path: object) -> None:
@@ -44,10 +47,20 @@ class Page:
             self._go_last(context)
             return
         states, self._states = self._states, {}
-        waiting = {state: (model, fields) for state, (model, _) in states.items() if (fields := _sealed(model, state))}
+        source_of, schema_of = cache(_source), cache(Source.schema)
+        waiting = {
+            state: (model, fields, source_of(query))
+            for state, (model, query, _) in states.items()
+            if (fields := _sealed(model, state))
+        }
         try:
-            rows = _find_rows(context.session, waiting)
-            cells = [(field, row) for state, row in rows.items() for field in waiting[state][1]]
+            rows = _find_rows(waiting)
+            cells = [
+                (field, row, schema_of(source, field))
+                for state, row in rows.items()
+                for _, fields, source in [waiting[state]]
+                for field in fields
+            ]
             values = iter(_cells.decrypt(context.session, cells))
             for state in rows:
                 attributes = state.dict
@@ -55,7 +68,7 @@ class Page:
                     attributes[field.attribute] = next(values)
         finally:
             # After an error, or if the row is gone, the next access tries again.
-            for state, (_, fields) in waiting.items():
+            for state, (_, fields, _) in waiting.items():
                 if state.persistent:
                     context.session.expire(state.obj(), [field.attribute for field in fields])
 
@@ -63,6 +76,10 @@ class Page:
         post_loads: dict[Any, Any] = context.post_load_paths
         post_loads.pop(Page, None)
         post_loads[Page] = self
+
+
+def _source(query: QueryContext) -> Source:
+    return Source.of_statement(query.session, query.query, query.bind_arguments, query.execution_options)
 
 
 def _sealed(model: Model, state: State) -> list[Field]:
@@ -76,21 +93,24 @@ def _sealed(model: Model, state: State) -> list[Field]:
     ]
 
 
-def _find_rows(session: Session, waiting: dict[State, tuple[Model, list[Field]]]) -> dict[State, Row]:
+def _find_rows(waiting: Waiting) -> dict[State, Row]:
     """Asks the database about objects that lack something, for example after `load_only`."""
     found: dict[State, Row] = {}
-    lacking: dict[Model, list[State]] = defaultdict(list)
-    for state, (model, fields) in waiting.items():
+    lacking: dict[tuple[Model, Source], list[State]] = defaultdict(list)
+    for state, (model, fields, source) in waiting.items():
         values = state.dict
         known = values.keys() - _changed(model, state)
         if all(not field.plain and known.issuperset(field.bound) for field in fields):
             found[state] = values
         else:
-            lacking[model].append(state)
-    for model, states in lacking.items():
-        connection = session.connection(bind_arguments={"mapper": model.mapper})
-        rows = model.read(connection, [state.identity or () for state in states])
-        found |= {state: row for state in states if (row := rows.get(state.identity or ()))}
+            lacking[model, source].append(state)
+    for (model, source), states in lacking.items():
+        rows = model.read(source, [state.identity or () for state in states])
+        for state in states:
+            if row := rows.get(state.identity or ()):
+                # The query's own ciphertext opens only if this is the same row.
+                queried = {it.attribute: state.dict[it.attribute] for it in waiting[state][1] if not it.plain}
+                found[state] = {**row, **queried}
     return found
 
 

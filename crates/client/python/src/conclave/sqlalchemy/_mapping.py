@@ -1,21 +1,21 @@
 """`encrypted`, and the listeners that connect its columns to SQLAlchemy."""
 
-from collections.abc import Callable
-from datetime import date
+from copy import copy
 from functools import partial
 from typing import Any
+from weakref import WeakKeyDictionary
 
-from sqlalchemy import Column, Date, LargeBinary, Text, event, inspect
-from sqlalchemy.orm import InstanceState, MappedColumn, Mapper, Session, deferred, mapped_column
-from sqlalchemy.types import BigInteger, TypeEngine
+from sqlalchemy import Column, LargeBinary, Table, event
+from sqlalchemy.orm import MappedColumn, Mapper, Session, deferred, mapped_column
 
-from conclave.sqlalchemy import _bulk, _flushing, _format, _loading, _statements
-from conclave.sqlalchemy._field import ERASED, ColumnError, Declaration, Field
+from conclave.sqlalchemy import _bulk, _codecs, _flushing, _loading, _pickling, _rules, _statements, _unique
+from conclave.sqlalchemy._field import ERASED, Binding, ColumnError, Declaration, Field
 from conclave.sqlalchemy._model import Model
-from conclave.sqlalchemy._types import Encrypted
+from conclave.sqlalchemy._types import Encrypted, Plain
 
 OPTIONS = ("name", "nullable", "deferred", "deferred_group", "comment", "doc", "init", "repr", "kw_only")
-PLAIN_TYPES: dict[type, type[TypeEngine[Any]]] = {str: Text, bytes: LargeBinary, int: BigInteger, date: Date}
+
+_declared: WeakKeyDictionary[Mapper[Any], list[str]] = WeakKeyDictionary()
 
 
 def encrypted(
@@ -26,58 +26,93 @@ def encrypted(
     unique: bool = False,
     type: type = str,
     replaces: str | None = None,
-    bound_to: tuple[str, str] | None = None,
+    bound_to: tuple[str, str] | tuple[str | None, str, str] | None = None,
+    previous: Binding | None = None,
+    movable: bool = False,
     **options: Any,
 ) -> MappedColumn[Any]:
     """Declares an encrypted attribute, in place of `mapped_column`.
 
+    In SQLModel: `Field(sa_column=encrypted(…).column)`.
+
     Args:
         key: The key's name. An attribute in braces gives each tenant its own key: `shop/{tenant}`.
         person: The attribute with a person's id. The key is then `person_key(key, id)`, and is made at its first use.
-            `key` is then only a prefix: a key of that name has no effect.
+            `key` is then only a prefix: a key of that name has no effect. Use a random id that never changes.
         search: The HMAC key of a blind index, for `==` and `in_`. The index is the new column `COLUMN_index`.
-        unique: Makes the blind index unique. This holds only among entries of one version of its key.
-        type: `str`, `bytes`, `int` or `datetime.date`.
+        unique: Makes the blind index unique, for each tenant.
+        type: `str`, `bytes`, `int`, `float`, `bool`, `Decimal`, `date`, `datetime`, `UUID`, a class of `Enum`, or for
+            JSON `dict` or `list`.
         replaces: A plain column whose values count until `encrypt_column` has moved them.
-        bound_to: After a table or column was renamed: the first names of both.
+        bound_to: After a table or column was renamed: the first names of both, which then count for ever. A third name
+            before them is the schema, or `None` to bind no schema.
+        previous: What the values were bound to before the model changed. They count until `encrypt_column` has run.
+        movable: Lets a row get another person's key, although `person` is no foreign key.
         options: For `mapped_column`: `name`, `nullable`, `deferred`, `deferred_group`, `comment`, `doc`, `init`,
             `repr` and `kw_only`.
     """
     if refused := [name for name in options if name not in OPTIONS]:
         raise ColumnError(f"an encrypted column cannot have `{refused[0]}`, but only {', '.join(OPTIONS)}")
-    if type not in _format.CODECS:
-        raise ColumnError(f"an encrypted column holds str, bytes, int or date, not {type!r}: convert the values")
+    codec = _codecs.codec_of(type)
+    if not codec:
+        raise ColumnError(f"an encrypted column holds {_codecs.NAMES}, not {type!r}: convert the values")
+    if search and not codec.canonical:
+        raise ColumnError("JSON cannot be searched: put the value to search for into a column of its own")
+    if bound_to is not None and (isinstance(bound_to, str) or len(bound_to) not in (2, 3)):
+        raise ColumnError("`bound_to` is (table, column) or (schema, table, column)")
+    if previous is not None and not isinstance(previous, Binding):
+        raise ColumnError("`previous` is a Binding, such as `Binding(table=…)`")
     if unique and not search:
         raise ColumnError("only a blind index can be unique: give encrypted() a key in `search`")
     column_type = Encrypted()
-    column_type.declared = Declaration(key, person, search, unique, type, replaces, bound_to)
+    column_type.declared = Declaration(key, person, search, unique, type, replaces, bound_to, previous, movable)
     if replaces:
         options["nullable"] = True
     return mapped_column(column_type, **options)
 
 
+@event.listens_for(Mapper, "instrument_class")
+def _note_declarations(mapper: Mapper[Any], mapped: type) -> None:
+    """The mapper is about to replace the attributes of the class."""
+    _declared[mapper] = list(_rules.declarations(mapped))
+
+
 @event.listens_for(Mapper, "after_mapper_constructed")
 def _add_fields(mapper: Mapper[Any], _: type) -> None:
+    for name in _declared.pop(mapper, ()):
+        _rules.check_is_taken(mapper, name)
     for attribute, column in list(mapper.columns.items()):
-        if isinstance(column.type, Encrypted) and not hasattr(column.type, "field"):
-            column.type.field = _field(mapper, attribute, column, column.type.declared)
+        if not isinstance(column.type, Encrypted) or not isinstance(column, Column):
+            continue
+        if column.type.mapped is None:
+            column.type.mapped = _field(mapper, attribute, column, column.type.declared)
+        elif isinstance(column.table, Table) and column.table is not column.type.field.sql_column.table:
+            # A copy of the table, as `to_metadata` makes it, keeps the names that values are bound to.
+            column.type.mapped = field = copy(column.type.field)
+            field.mapper, field.sql_column = mapper, column
+    if isinstance(mapper.local_table, Table):
+        _rules.keep_ids_apart(mapper.local_table)
 
 
 def _field(mapper: Mapper[Any], attribute: str, column: Column[Any], declared: Declaration) -> Field:
     table = column.table
+    if not isinstance(table, Table):
+        raise ColumnError(f"{mapper.class_.__name__}.{attribute} is encrypted, so first map its table to a class")
     row_id = [mapper.get_property_by_column(it).key for it in table.primary_key]
-    field = Field(declared, attribute, table.name, column.name, row_id)
+    field = Field(declared, mapper, attribute, column, row_id)
     if not row_id:
         raise ColumnError(f"{field} is bound to its row, so the table needs a primary key")
     for name in field.bound:
         if name not in mapper.columns or isinstance(mapper.columns[name].type, Encrypted):
             raise ColumnError(f"{field} names `{name}`, which is no plain column of {mapper.class_.__name__}")
-        mapper.columns[name].info[_bulk.BINDS] = name, field
+        mapper.columns[name].info[_rules.BINDS] = name, field
+    if declared.person:
+        table.metadata.info.setdefault(_rules.PEOPLE, []).append(mapper.columns[declared.person])
     added: list[Column[Any]] = []
     if field.index:
         added.append(Column(field.index, LargeBinary, index=True, unique=declared.unique))
     if field.plain:
-        added.append(Column(declared.replaces, PLAIN_TYPES[declared.kind], key=field.plain))
+        added.append(Column(declared.replaces, Plain(field.codec), key=field.plain))
     for new in added:
         if any(new.name == it.name or new.key == it.key for it in table.columns):
             raise ColumnError(f"{field} adds the column `{new.name}` itself: give the model's column another `name`")
@@ -89,12 +124,12 @@ def _field(mapper: Mapper[Any], attribute: str, column: Column[Any], declared: D
 @event.listens_for(Mapper, "mapper_configured")
 def _listen(mapper: Mapper[Any], mapped: type) -> None:
     """Runs late, so that the application's own listeners to writes see values instead of placeholders."""
-    _bulk.check_relationships(mapper)
+    _rules.check_mapper(mapper)
     model = Model(mapper)
     if not model.fields:
         return
     for field in model.fields:
-        _refuse_cascades(mapper, field)
+        _rules.check_field(mapper, field)
         event.listen(getattr(mapped, field.attribute), "set", partial(_check_value, field))
     for name in ("load", "refresh"):
         event.listen(mapper, name, partial(_loading.loaded, model), raw=True)
@@ -102,19 +137,9 @@ def _listen(mapper: Mapper[Any], mapped: type) -> None:
     event.listen(mapper, "before_update", partial(_flushing.before_update, model), raw=True)
     for name in ("after_insert", "after_update"):
         event.listen(mapper, name, _flushing.after_write, raw=True, insert=True)
-    event.listen(mapper, "pickle", partial(_expire_in_pickle, model), raw=True)
-    mapped.__getstate__ = _without_plaintext(model, getattr(mapped, "__getstate__", vars))  # type: ignore[assignment]
-
-
-def _refuse_cascades(mapper: Mapper[Any], field: Field) -> None:
-    for name in field.bound:
-        for key in mapper.columns[name].foreign_keys:
-            actions = {(key.onupdate or "").upper(), (key.ondelete or "").upper().replace("CASCADE", "")}
-            if actions & {"CASCADE", "SET NULL", "SET DEFAULT"} and key.column.table not in mapper.tables:
-                raise ColumnError(
-                    f"{field} is bound to `{name}`, which the database could change unseen: remove the foreign key's "
-                    "ON UPDATE or ON DELETE SET, and let a relationship with passive_updates=False make the change"
-                )
+    event.listen(mapper, "pickle", partial(_pickling.expire, model), raw=True)
+    getstate = _pickling.without_plaintext(model, getattr(mapped, "__getstate__", vars))
+    mapped.__getstate__ = getstate  # type: ignore[assignment]
 
 
 def _check_value(field: Field, _target: object, value: object, *_: object) -> None:
@@ -123,29 +148,9 @@ def _check_value(field: Field, _target: object, value: object, *_: object) -> No
         field.check(value)
 
 
-def _without_plaintext(model: Model, getstate: Callable[[Any], Any]) -> Callable[[Any], Any]:
-    """A pickle in a cache would outlive an erasure. So its object loads the values again in its next session."""
-    secret = {name for field in model.fields for name in (field.attribute, field.plain) if name}
-
-    def __getstate__(instance: object) -> dict[str, Any]:
-        state: InstanceState[Any] = inspect(instance, raiseerr=True)
-        for field in model.fields:
-            history = state.attrs[field.attribute].history
-            if history.has_changes() or (history.unchanged and not state.has_identity):
-                raise ColumnError(f"a pickle or copy leaves out {field}, and would lose its new value: flush first")
-        return {name: value for name, value in getstate(instance).items() if name not in secret}
-
-    return __getstate__
-
-
-def _expire_in_pickle(model: Model, state: InstanceState[Any], pickled: dict[str, Any]) -> None:
-    secret = {field.attribute for field in model.fields}
-    pickled["committed_state"] = {name: it for name, it in pickled["committed_state"].items() if name not in secret}
-    if state.has_identity:
-        pickled["expired_attributes"] = pickled["expired_attributes"] | (secret & state.dict.keys())
-
-
 _bulk.guard_session_methods()
 event.listen(Session, "do_orm_execute", _statements.execute)
 event.listen(Session, "after_flush", _flushing.after_flush, insert=True)
 event.listen(Session, "after_soft_rollback", _flushing.after_rollback)
+event.listen(Session, "before_commit", _unique.before_commit)
+event.listen(Session, "after_transaction_end", _unique.after_transaction_end)

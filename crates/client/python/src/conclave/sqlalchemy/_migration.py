@@ -1,24 +1,21 @@
 """`encrypt_column`: encrypts or re-encrypts all rows of a table, while the application runs."""
 
 from collections.abc import Callable, Iterable
-from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
-from sqlalchemy import ColumnElement, Connection, func, true, tuple_
+from sqlalchemy import ColumnElement, func, true, tuple_
 from sqlalchemy.exc import IntegrityError
 from sqlalchemy.orm import QueryableAttribute, Session
 
-from conclave.sqlalchemy import _cells, _format
-from conclave.sqlalchemy._cells import Cell
-from conclave.sqlalchemy._field import ERASED, ColumnError, Row
-from conclave.sqlalchemy._model import Identity, Model, require_transaction
+from conclave.sqlalchemy import _binding, _cells, _format, _unique
+from conclave.sqlalchemy._field import ERASED, Cell, ColumnError, Row
+from conclave.sqlalchemy._index import Lookup
+from conclave.sqlalchemy._model import Changes, Identity, Model, has
+from conclave.sqlalchemy._source import Source
 from conclave.sqlalchemy._types import Ciphertext, Encrypted
 
 PAGE_ROWS = 1_000
-
-Changes = list[tuple[Row, Row]]
-"""Rows, each with its new values."""
 
 
 @dataclass(frozen=True)
@@ -48,8 +45,8 @@ def encrypt_column(
     """Brings all rows of an encrypted attribute up to date, and commits after each page. You can stop and repeat it.
 
     If the attribute `replaces` a plain column, this moves the values out of that column, and sets those of erased
-    people to NULL. Otherwise it re-encrypts and re-indexes the values with the primary versions of their keys, and
-    clears the index entries of erased values.
+    people to NULL. Otherwise it re-encrypts and re-indexes the values with today's binding and the primary versions of
+    their keys, and clears the index entries of erased values.
     With an `AsyncSession`, call `await session.run_sync(encrypt_column, attribute)`.
 
     Args:
@@ -67,6 +64,8 @@ def encrypt_column(
         raise ValueError("page_rows must be 1 or more")
     if session.in_transaction():
         raise ColumnError("encrypt_column commits after each page: first commit or roll back the session")
+    if session.connection_callable:
+        raise ColumnError("encrypt_column works on one database: call it with a plain Session for each shard")
     field = column_type.field
     table = _Table(session, Model(attribute.parent.mapper, [field]), any_key)
     done = Progress(table.count(after), last=after)
@@ -89,31 +88,49 @@ class _Table:
         self._session, self._model, self._any_key = session, model, any_key
         self._key = model.mapper.primary_key
         (self._field,) = model.fields
+        self._schema = ""
+        self._lookups: dict[Identity, Lookup] = {}
+        """Of the page's new values."""
 
     def count(self, after: Identity | None) -> int:
         with self._session.begin():
-            require_transaction(self._connection())
+            source = self._source()
+            source.require_transaction()
+            self._schema = source.schema(self._field)
+            if self._field.plain:
+                _binding.before_write(self._session, source, [self._field])
             statement = self._model.select().with_only_columns(func.count()).where(self._after(after))
-            return int(self._connection().execute(statement).scalar_one())
+            return int(source.execute(statement).scalar_one())
 
     def page(self, after: Identity | None, rows: int) -> dict[Identity, Row]:
         with self._session.begin():
             statement = self._model.select().where(self._after(after)).order_by(*self._key).limit(rows)
-            return self._model.rows(self._connection(), statement)
+            return self._model.rows(self._source(), statement)
 
     def rewrite(self, after: Identity | None, page: dict[Identity, Row]) -> Changes:
         """Calls the cluster without locks. Only rows that somebody has changed meanwhile are done again under locks."""
+        self._lookups = {}
         changes = self._changes(page.values())
         if not changes:
             return []
         same_range = self._model.select().where(self._after(after), tuple_(*self._key) <= next(reversed(page)))
-        # The database's error can show a row's plaintext, so it must not become the context of the next one.
-        with suppress(IntegrityError), self._session.begin():
-            now = self._model.rows(self._connection(), same_range.order_by(*self._key), lock=True)
-            changes = [(row, new) for row, new in changes if now.get(self._model.identity(row)) == row]
-            changes += self._changes(row for identity, row in now.items() if page.get(identity) != row)
-            self._model.write(self._connection(), changes)
-            return changes
+        try:
+            with self._session.begin():
+                source, identity = self._source(), self._model.identity
+                now = self._model.rows(source, same_range.order_by(*self._key), lock=True)
+                same = {key for key, row in now.items() if key in page and has(row, page[key])}
+                changes = [(row, new) for row, new in changes if identity(row) in same]
+                changes += self._changes(row for key, row in now.items() if key not in same)
+                self._model.write(source, changes)
+                if self._field.plain:
+                    # A row that is encrypted already may have the same value under another version.
+                    lookups = [self._lookups[identity(row)] for row, _ in changes if identity(row) in self._lookups]
+                    _unique.check(self._session, source, lookups, with_plain=False)
+                return changes
+        except _unique.Duplicate as duplicate:
+            raise ColumnError(f"{duplicate.orig}: change or delete one, and run encrypt_column again") from None
+        except IntegrityError:
+            pass  # The database's error can show a row's plaintext, so it must not become the context of the next one.
         raise ColumnError(
             self._duplicate(changes)
             or f"a constraint of the table refuses the new form of {self._field}: "
@@ -128,36 +145,55 @@ class _Table:
         wanted = [(row, new[index]) for row, new in changes if new[index]]
         taken = self._model.select().where(self._model.mapper.columns[index].in_([entry for _, entry in wanted]))
         with self._session.begin():
-            holders = {row[index]: row for row in self._model.rows(self._connection(), taken).values()}
+            holders = {row[index]: row for row in self._model.rows(self._source(), taken).values()}
         for row, entry in wanted:
             holder = holders.setdefault(entry, row)
             if self._model.identity(holder) != self._model.identity(row):
                 return (
-                    f"{Cell(field, row)} equals {Cell(field, holder)}, but the column is unique: "
+                    f"{self._cell(row)} equals {self._cell(holder)}, but the column is unique: "
                     "change or delete one of the two, and run encrypt_column again"
                 )
         return None
 
     def _changes(self, rows: Iterable[Row]) -> Changes:
         field = self._field
-        cells = [Cell(field, row) for row in rows if not field.plain or row[field.plain] is not None]
-        values = list(zip(cells, _cells.decrypt(self._session, cells, any_key=self._any_key), strict=True))
-        readable = [(cell, value) for cell, value in values if value is not ERASED]
-        stored = _cells.encrypt(self._session, readable, clear_erased=bool(field.plain))
-        changes: Changes = [(cell.row, new) for (cell, _), new in zip(readable, stored, strict=True)]
-        if field.index:
-            changes += [(cell.row, {field.index: None}) for cell, value in values if value is ERASED]
-        return [(row, new) for row, new in changes if any(_differs(row[name], new[name]) for name in new)]
+        cells = [self._cell(row) for row in rows if not field.plain or field.previous or row[field.plain] is not None]
+        opened = _cells.try_to_decrypt(self._session, cells, any_key=self._any_key)
+        values = list(zip(cells, _cells.checked(cells, opened.values), strict=True))
+        readable = {at: (cell, value) for at, (cell, value) in enumerate(values) if value is not ERASED}
+        for cell, value in readable.values():
+            self._check_is_kept(cell, value)
+        sealed = _cells.encrypt(self._session, list(readable.values()), clear_erased=bool(field.plain))
+        changes: Changes = []
+        for (at, (cell, _)), (new, lookup) in zip(readable.items(), sealed, strict=True):
+            if at in opened.earlier or any(_differs(cell.row[name], new[name]) for name in new):
+                changes.append((cell.row, new))
+            if lookup:
+                self._lookups[self._model.identity(cell.row)] = lookup
+        if index := field.index:
+            changes += [(cell.row, {index: None}) for cell, value in values if value is ERASED and cell.row[index]]
+        return changes
+
+    def _check_is_kept(self, cell: Cell, value: object) -> None:
+        field = cell.field
+        if value is not None and not (field.codec.accepts(value) and field.codec.decode(field.encode(value)) == value):
+            raise ColumnError(
+                f"{cell} is a {type(value).__name__} that would change as {field.declared.kind.__name__}, so it stays "
+                "in the plain column: give encrypted() a `type` that holds it, or correct the row"
+            )
+
+    def _cell(self, row: Row) -> Cell:
+        return Cell(self._field, row, self._schema)
 
     def _after(self, last: Identity | None) -> ColumnElement[bool]:
         return true() if last is None else tuple_(*self._key) > last
 
-    def _connection(self) -> Connection:
-        return self._session.connection(bind_arguments={"mapper": self._model.mapper})
+    def _source(self) -> Source:
+        return Source.of(self._session.connection(bind_arguments={"mapper": self._model.mapper}))
 
 
 def _differs(old: object, new: object) -> bool:
     """A new ciphertext under the same version of the same key is not worth a write."""
     if isinstance(old, Ciphertext) and isinstance(new, Ciphertext):
         return _format.key_version(old.data) != _format.key_version(new.data)
-    return old != new
+    return isinstance(old, Ciphertext) or isinstance(new, Ciphertext) or old != new

@@ -1,0 +1,233 @@
+"""Stores the values of a flush or a bulk insert, and checks the outcome.
+
+A value is bound to its primary key. If that is known, the INSERT gets the ciphertext. Otherwise, and in an UPDATE, the
+ORM writes an empty placeholder, and the ciphertext follows in the same transaction.
+"""
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from sqlalchemy import CHAR, NCHAR, Column, Enum, Insert, TypeDecorator, Uuid, event
+from sqlalchemy.orm import Session
+
+from conclave._items import Item, id_text
+from conclave.errors import KeyErased, NotFound
+from conclave.sqlalchemy import _binding, _cells, _unique
+from conclave.sqlalchemy._calls import call
+from conclave.sqlalchemy._field import ERASED, Cell, ColumnError, Field, Row
+from conclave.sqlalchemy._index import Lookup
+from conclave.sqlalchemy._model import Changes, Identity, Model, has
+from conclave.sqlalchemy._source import Source
+from conclave.sqlalchemy._types import Ciphertext
+
+CONVERSIONS = ("process_bind_param", "process_result_value", "bind_processor", "result_processor", "bind_expression")
+
+
+@dataclass(eq=False, repr=False)
+class Write:
+    """What must be stored in one row."""
+
+    session: Session
+    model: Model
+    source: Source
+    values: dict[Field, object]
+    before: Row | None = None
+    """The old row, if something that values are bound to may change."""
+    foreseen: Row | None = None
+    """What the values of a new row are bound to, if that is known before the INSERT."""
+    identity: Identity = ()
+    """Set after the ORM's statement."""
+    stored: dict[str, object] = field(default_factory=dict)
+    lookups: list[Lookup] = field(default_factory=list)
+
+    def cell(self, target: Field, row: Row) -> Cell:
+        return Cell(target, row, self.source.schema(target))
+
+    def prepare(self, replaced: Identity | None = None) -> dict[str, Ciphertext | None]:
+        """Checks the write. Returns what the ORM's statement gets in place of the values."""
+        self.source.require_transaction()
+        present = {target: value for target, value in self.values.items() if value is not None}
+        for target, value in present.items():
+            if value is ERASED:
+                raise ColumnError(f"ERASED cannot be stored in {target}: set the attribute to a value, or to None")
+            target.check(value)
+        _binding.before_write(self.session, self.source, present, replaced)
+        if self.foreseen and not event.contains(self.source.connection, "before_execute", _fill_insert):
+            event.listen(self.source.connection, "before_execute", _fill_insert, retval=True)
+        return {it.attribute: Placeholder(self, it) if it in present else None for it in self.values}
+
+
+class Placeholder(Ciphertext):
+    __slots__ = ("target", "write")
+
+    def __init__(self, write: Write, target: Field) -> None:
+        super().__init__(b"")
+        self.write, self.target = write, target
+
+
+def foresee(model: Model, values: dict[str, Any]) -> Row | None:
+    """What a query will return for the bound attributes of a new row, if that is certain. Fills in their defaults."""
+    needed = {*model.key, *(name for target in model.fields for name in target.own_bound)}
+    row = {}
+    for name in model.bound:
+        column = model.column(name)
+        if name in needed and values.get(name) is None and (default := _default(model, name)) is not None:
+            values[name] = default
+        row[name] = values.get(name)
+        if name in needed and not _is_kept(column, row[name]):
+            return None
+    return row
+
+
+def finish(session: Session, writes: Sequence[Write]) -> None:
+    """Runs after the ORM's statements. After an error, the caller must roll back."""
+    rows = _read(writes)
+    _move(session, rows)
+    late = []
+    for write, row in rows.items():
+        bound = {name for target in write.values for name in target.own_bound}
+        if write.stored and write.foreseen and has(row, {name: write.foreseen[name] for name in bound}):
+            write.model.check_stored(row, write.stored)
+        else:
+            late.append((write, row))
+    _encrypt(late)
+    changes: dict[tuple[Model, Source], Changes] = defaultdict(list)
+    for write, row in late:
+        if not has(row, write.stored):
+            changes[write.model, write.source].append((row, write.stored))
+    for (model, source), group in changes.items():
+        model.write(source, group)
+    for source in dict.fromkeys(write.source for write in writes):
+        _unique.after_write(session, source, [it for write in writes if write.source == source for it in write.lookups])
+
+
+def _fill_insert(_connection: object, statement: object, many: Any, one: Any, _options: object) -> tuple[Any, ...]:
+    """Listens to `before_execute`. No event of the ORM has all rows of an INSERT, which one call is to encrypt."""
+    if not isinstance(statement, Insert):
+        return statement, many, one
+    rows = many or [one]
+    writes = dict.fromkeys(value.write for row in rows for value in row.values() if type(value) is Placeholder)
+    if not writes:
+        return statement, many, one
+    _encrypt([(write, write.foreseen) for write in writes if write.foreseen and not write.stored])
+    return statement, [_filled(row) for row in rows], {}
+
+
+def _filled(parameters: Mapping[str, Any]) -> dict[str, Any]:
+    filled = dict(parameters)
+    for key, value in parameters.items():
+        if type(value) is Placeholder:
+            filled[key] = value.write.stored.get(value.target.attribute, value)
+            if index := value.target.index:
+                filled[index] = value.write.stored.get(index)
+    return filled
+
+
+def _encrypt(writes: Sequence[tuple[Write, Row]]) -> None:
+    if not writes:
+        return
+    cells = [(write.cell(target, row), value) for write, row in writes for target, value in write.values.items()]
+    results = iter(_cells.encrypt(writes[0][0].session, cells))
+    for write, _ in writes:
+        sealed = [next(results) for _ in write.values]
+        write.stored = {name: value for it in sealed for name, value in it.stored.items()}
+        write.lookups = [it.lookup for it in sealed if it.lookup]
+
+
+def _read(writes: Sequence[Write]) -> dict[Write, Row]:
+    """Reads the written rows. A value must be bound to what a later query will see, whatever the object says."""
+    groups: dict[tuple[Model, Source], list[Write]] = defaultdict(list)
+    for write in writes:
+        groups[write.model, write.source].append(write)
+    rows = {}
+    for (model, source), group in groups.items():
+        can_read = all(_binding.can_read(source, target) for target in model.fields)
+        found = model.read(source, [write.identity for write in group]) if can_read else {}
+        for write in group:
+            if write.identity in found:
+                rows[write] = found[write.identity]
+            # An application may insert rows that it cannot read.
+            elif not write.stored:
+                raise ColumnError(
+                    f"the written row of {model.fields[0].table} cannot be read by the primary key {write.identity!r}: "
+                    "give the key in the form in which the database returns it, or let the application read the row"
+                )
+    return rows
+
+
+def _move(session: Session, rows: Mapping[Write, Row]) -> None:
+    """Adds the values that stay the same, but get another primary key, tenant or person."""
+    moves = [
+        (write, write.cell(target, write.before), row)
+        for write, row in rows.items()
+        if write.before
+        for target in write.model.fields
+        if not has(row, {name: write.before[name] for name in target.bound})
+    ]
+    _keep_people(session, [(cell, row) for _, cell, row in moves])
+    moved = [(write, cell) for write, cell, _ in moves if cell.field not in write.values]
+    for (write, cell), value in zip(moved, _cells.decrypt(session, [cell for _, cell in moved]), strict=True):
+        if value is ERASED:
+            raise KeyErased(f"{cell} is erased, so it cannot move with its row: give it a new value", "KEY_STATE")
+        write.values[cell.field] = value
+
+
+def _keep_people(session: Session, moves: Sequence[tuple[Cell, Row]]) -> None:
+    """Refuses to give a person a second key. Erasing it would leave their values in backups readable."""
+    left = {}
+    for cell, new in moves:
+        target, old, person = cell.field, cell.row, cell.field.declared.person
+        if (
+            not person
+            or target.declared.movable
+            or any(row[it] is None for row in (old, new) for it in target.own_bound)
+        ):
+            continue
+        goes_to_another = old[person] != new[person] and _is_reference(target, person)
+        if not goes_to_another and target.key(old) != target.key(new):
+            left[target.key(old)] = cell
+    # This needs no permission beside `encrypt`, and shows whether a key is in use.
+    for cell, result in zip(
+        left.values(), call(session, "encrypt_many", [Item(b"", key) for key in left]), strict=True
+    ):
+        if not isinstance(result, KeyErased | NotFound):
+            raise ColumnError(
+                f"{cell} would get another key, and erasing its person would then miss the old one. Keep "
+                f"`{cell.field.declared.person}` and the tenant as they are: name people by a random id that never "
+                "changes. If rows do move from one person to another, give encrypted() `movable=True`"
+            )
+
+
+def _is_reference(target: Field, name: str) -> bool:
+    return any(key.column.table not in target.mapper.tables for key in target.mapper.columns[name].foreign_keys)
+
+
+def _default(model: Model, name: str) -> object:
+    """The attribute's default, if Python computes it without a look at the statement."""
+    # With joined inheritance, the parent's column is the last.
+    default: Any = model.mapper.column_attrs[name].columns[-1].default
+    if default is not None and default.is_scalar:
+        return default.arg
+    # SQLAlchemy wraps a function that takes no context.
+    return (
+        default.arg(None)
+        if default is not None and default.is_callable and hasattr(default.arg, "__wrapped__")
+        else None
+    )
+
+
+def _is_kept(column: Column[Any], value: object) -> bool:
+    """Whether the database returns this id as it is given."""
+    kind: Any = column.type
+    while isinstance(kind, TypeDecorator):
+        if any(getattr(type(kind), name) is not getattr(TypeDecorator, name) for name in CONVERSIONS):
+            return False
+        kind = kind.impl_instance
+    if isinstance(kind, CHAR | NCHAR | Enum) or (isinstance(kind, Uuid) and not kind.as_uuid) or not id_text(value):
+        return False
+    try:
+        return type(value) is kind.python_type
+    except NotImplementedError:
+        return False
