@@ -53,7 +53,7 @@ class Step:
 
 
 def _mostly(usual: Any, rare: Any) -> Any:
-    return st.sampled_from([usual, usual, usual, usual, rare])
+    return st.sampled_from([usual, rare, usual])
 
 
 def _steps(*actions: str) -> Any:
@@ -72,28 +72,14 @@ SHAPES = st.builds(
     Shape,
     primary_key=st.sampled_from(["generated", "given", "random"]),
     kind=st.sampled_from(list(VALUES)),
-    unique=st.sampled_from(["no", "no", "no", "flag", "flag", "flag", "constraint"]),
+    unique=st.sampled_from(["flag", "no", "constraint", "flag", "no"]),
     keys=st.sampled_from(["one", "person", "tenant"]),
     deferred=_mostly(False, True),
     ignores_updates=_mostly(False, True),
     keyed_notes=st.booleans(),
     expire_on_commit=st.booleans(),
 )
-_ACTIONS = (
-    "add",
-    "add",
-    "change",
-    "remove",
-    "search",
-    "search",
-    "load",
-    "load",
-    "rotate",
-    "rotate",
-    "retire",
-    "move",
-    "forget",
-)
+_ACTIONS = 2 * ("add", "rotate", "add", "search", "load") + ("change", "remove", "retire", "move", "forget")
 STEPS = st.builds(
     list.__add__, st.lists(_steps("add"), min_size=2, max_size=3), st.lists(_steps(*_ACTIONS), min_size=8, max_size=14)
 )
@@ -215,6 +201,8 @@ class Program:
                 self.world.index_key, version=self.version - 1, **{"force": True} if "destroy" in way else {}
             )
             self.version, self.has_retired = 1, True
+            if step.row % 2 and not self.shape.ignores_updates:
+                self.move(_session, number, step, values)
 
     def move(self, _session: Any, number: int, step: Step, values: list[Any]) -> None:
         if self.world.client:

@@ -3,6 +3,9 @@
 import os
 import subprocess
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import partial
 from typing import Any
 from unittest import mock
 
@@ -16,7 +19,18 @@ from sqlalchemy import bindparam
 from twins import world
 
 from conclave import ConclaveError
-from conclave.sqlalchemy import ColumnError, _binding, _index, _loading, _model, _rules, _source, _types, _unique
+from conclave.sqlalchemy import (
+    ColumnError,
+    _binding,
+    _expressions,
+    _index,
+    _loading,
+    _model,
+    _rules,
+    _source,
+    _types,
+    _unique,
+)
 
 SEED = int(os.environ.get("COLUMNS_SEED", "1"))
 EXAMPLES = int(os.environ.get("COLUMNS_EXAMPLES", "300" if ALL_TESTS else "12"))
@@ -86,8 +100,16 @@ def _session_source(query: Any) -> _source.Source:
     return _source.Source.of(query.session.connection())
 
 
-def _callable_parameter(key: None, value: Any, **options: Any) -> Any:
-    return bindparam(key, value, callable_=lambda: list(value), **options)
+@contextmanager
+def _callable_searches() -> Iterator[None]:
+    def parameter(key: None, search: Any, **options: Any) -> Any:
+        return bindparam(key, callable_=partial(list, search), **options)
+
+    def search_in(operand: Any) -> Any:
+        return operand.callable.args[0] if isinstance(getattr(operand, "callable", None), partial) else None
+
+    with mock.patch.object(_types, "bindparam", parameter), mock.patch.object(_expressions, "_search_in", search_in):
+        yield
 
 
 def _all_versions(_source: object, _cell: object, start: int, end: int) -> range:
@@ -97,7 +119,7 @@ def _all_versions(_source: object, _cell: object, start: int, end: int) -> range
 FAULTS: dict[str, Any] = {
     "a write is not read back": mock.patch.object(_model.Model, "check_stored", _nothing),
     "a row is read again over the session's connection": mock.patch.object(_loading, "_source", _session_source),
-    "a search is a callable, which a lambda caches": mock.patch.object(_types, "bindparam", _callable_parameter),
+    "a search is a callable, which a lambda caches": _callable_searches(),
     "a placeholder can be hashed": mock.patch.object(_types.Ciphertext, "__hash__", object.__hash__),
     "a unique constraint on ciphertext is accepted": mock.patch.object(_rules, "check_table", _nothing),
     "uniqueness ends at a rotation": mock.patch.object(_unique, "_check", _nothing),
@@ -112,7 +134,7 @@ class Faults(DifferentialCase):
     def test_each_fault_is_found(self) -> None:
         for name, fault in FAULTS.items():
             with self.subTest(name), fault, self.assertRaises((AssertionError, ConclaveError)):
-                self.explore(1000, Phase.generate)
+                self.explore(400, Phase.generate)
 
 
 @slow

@@ -53,7 +53,7 @@ def try_to_decrypt(session: Session, cells: Cells, *, any_key: bool = False) -> 
     again = {
         at: (previous, row, schema)
         for at in places
-        if isinstance(values[at], MISMATCHES)
+        if cells[at][0].previous and isinstance(values[at], MISMATCHES)
         for field, row, schema in [cells[at]]
         if (previous := field.previous) and all(row[name] is not None for name in previous.bound)
     }

@@ -62,8 +62,8 @@ class Walk:
         elif isinstance(element, BinaryExpression):
             if isinstance(element.left, ColumnClause) and isinstance(element.right, Null):
                 return
-            if isinstance(element.right, BindParameter) and isinstance(element.right.value, Search):
-                self.searches.append(Found(element.right.value, element.left, where))
+            if (search := _search_in(element.right)) is not None:
+                self.searches.append(Found(search, element.left, where))
         elif isinstance(element, ColumnClause) and isinstance(element.type, Encrypted):
             raise unreadable(element.type.field)
         elif fragment := _fragment(element):
@@ -113,6 +113,10 @@ def conjuncts(condition: Any) -> list[Any]:
     if isinstance(condition, BooleanClauseList) and condition.operator is operators.and_:
         return [part for clause in condition.clauses for part in conjuncts(clause)]
     return [condition]
+
+
+def _search_in(operand: Any) -> Search | None:
+    return operand.value if isinstance(operand, BindParameter) and isinstance(operand.value, Search) else None
 
 
 def _fragment(element: Any) -> str:

@@ -95,7 +95,7 @@ class Field:
         self.own_bound = (*self.row_id, *self.tenant, *([declared.person] if declared.person else []))
         self.bound: tuple[str, ...] = (*self.own_bound, *(self.previous.bound if self.previous else ()))
         """If one of these attributes changes, the value must be encrypted again."""
-        self.context = _format.context(self.table)
+        self.context, self.aad_head = _format.context(self.table), _format.aad_head("", self.table, self.column)
         self.naming = (declared.key, declared.person, self.row_id)
         """Fields that agree in this have the same key and the same id in each row."""
 
@@ -205,5 +205,6 @@ def items(cells: Iterable[tuple[Field, Row, str, bytes]], *, any_key: bool = Fal
             last_row, last_naming = row, field.naming
             aad_tail = _format.aad_tail(field.texts(row, field.row_id))
             key = "" if any_key else field.key(row)
-        found.append(Item(data, key, field.context, _format.aad_head(schema, field.table, field.column) + aad_tail))
+        head = _format.aad_head(schema, field.table, field.column) if schema else field.aad_head
+        found.append(Item(data, key, field.context, head + aad_tail))
     return found

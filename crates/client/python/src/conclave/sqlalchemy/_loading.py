@@ -14,7 +14,7 @@ from conclave.sqlalchemy._source import Source
 from conclave.sqlalchemy._types import Ciphertext
 
 State = InstanceState[Any]
-Waiting = dict[State, tuple[Model, list[Field], Source]]
+Waiting = dict[State, tuple[Model, list[Field], QueryContext]]
 
 
 def loaded(model: Model, state: State, context: QueryContext | None, *_: object) -> None:
@@ -47,18 +47,18 @@ class Page:
             self._go_last(context)
             return
         states, self._states = self._states, {}
-        source_of, schema_of = cache(_source), cache(Source.schema)
+        schema_of = cache(lambda query, field: _source(query).schema(field))
         waiting = {
-            state: (model, fields, source_of(query))
+            state: (model, fields, query)
             for state, (model, query, _) in states.items()
             if (fields := _sealed(model, state))
         }
         try:
             rows = _find_rows(waiting)
             cells = [
-                (field, row, schema_of(source, field))
+                (field, row, schema_of(query, field))
                 for state, row in rows.items()
-                for _, fields, source in [waiting[state]]
+                for _, fields, query in [waiting[state]]
                 for field in fields
             ]
             values = iter(_cells.decrypt(context.session, cells))
@@ -96,16 +96,16 @@ def _sealed(model: Model, state: State) -> list[Field]:
 def _find_rows(waiting: Waiting) -> dict[State, Row]:
     """Asks the database about objects that lack something, for example after `load_only`."""
     found: dict[State, Row] = {}
-    lacking: dict[tuple[Model, Source], list[State]] = defaultdict(list)
-    for state, (model, fields, source) in waiting.items():
+    lacking: dict[tuple[Model, QueryContext], list[State]] = defaultdict(list)
+    for state, (model, _, query) in waiting.items():
         values = state.dict
-        known = values.keys() - _changed(model, state)
-        if all(not field.plain and known.issuperset(field.bound) for field in fields):
+        known = values.keys() - _changed(model, state) if state.modified else values.keys()
+        if known >= model.bound_names and not model.has_plain:
             found[state] = values
         else:
-            lacking[model, source].append(state)
-    for (model, source), states in lacking.items():
-        rows = model.read(source, [state.identity or () for state in states])
+            lacking[model, query].append(state)
+    for (model, query), states in lacking.items():
+        rows = model.read(_source(query), [state.identity or () for state in states])
         for state in states:
             if row := rows.get(state.identity or ()):
                 # The query's own ciphertext opens only if this is the same row.

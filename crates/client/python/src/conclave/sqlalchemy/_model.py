@@ -30,6 +30,8 @@ class Model:
         self.key = [mapper.get_property_by_column(column).key for column in mapper.primary_key]
         """The attributes of the primary key."""
         self.bound = list(dict.fromkeys([*self.key, *(name for field in self.fields for name in field.bound)]))
+        self.bound_names = frozenset(self.bound)
+        self.has_plain = any(field.plain for field in self.fields)
         names = [name for field in self.fields for name in (field.attribute, field.index, field.plain) if name]
         self._names = list(dict.fromkeys([*self.bound, *names]))
 
