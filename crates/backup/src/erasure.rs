@@ -2,6 +2,7 @@
 
 use crate::Pieces;
 use crate::check::{DESTROYED, Verified};
+use crate::clocks::Clocks;
 use crate::error::BackupError;
 use crate::limits::{DESTROYED_ROWS_PER_PIECE, SITES_APART_MS_MAX};
 use crate::listing::Listing;
@@ -56,19 +57,26 @@ impl Destroyed {
         }
     }
 
-    /// Returns the destructions until `cutoff`, and those up to the revision that is `erased` already. `None` if there are none.
+    /// Returns the destructions whose grace period is over, and those up to the revision that is `erased` already. `None` if there are none.
     ///
     /// A destruction keeps its date if the clocks were ahead. Then the first backup after it tells when it had happened.
-    pub fn due(&self, cutoff: TimeMs, erased: Revision, listing: &Listing) -> Option<Erasure<'_>> {
-        let old = listing
-            .backups()
-            .filter(|backup| backup.before.is_some_and(|time| time <= cutoff));
+    pub fn due(
+        &self,
+        (now, grace_ms): (Clocks, u64),
+        erased: Revision,
+        listing: &Listing,
+    ) -> Option<Erasure<'_>> {
+        let old = listing.backups().filter(|backup| {
+            backup
+                .before
+                .is_some_and(|time| now.have_passed(time, grace_ms))
+        });
         let sizes = old
             .map(|backup| backup.records)
             .filter(|size| *size <= self.records);
         let happened = sizes.max().unwrap_or(0);
         let is_due = |material: &DestroyedMaterial| {
-            material.destroyed_at <= cutoff
+            now.have_passed(material.destroyed_at, grace_ms)
                 || material.done.revision <= erased
                 || (material.destroyed_at > self.time && material.done.record.0 < happened)
         };

@@ -3,6 +3,7 @@
 
 mod archive;
 mod check;
+mod clocks;
 mod deposit;
 mod erasure;
 mod error;
@@ -27,6 +28,7 @@ mod undo;
 
 pub use archive::{Archive, ArchiveError, Growing};
 pub use check::{SETTINGS_ROW, Verified};
+pub use clocks::Clocks;
 pub use deposit::{Deposit, Deposited, Sequel};
 pub use erasure::{Destroyed, Erasure};
 pub use error::BackupError;

@@ -13,12 +13,12 @@ pub use findings::Findings;
 pub use plan::Plan;
 pub use retention::Retention;
 
+use crate::clocks::Clocks;
 use crate::erasure::Erasure;
 use crate::error::BackupError;
 use crate::listing::Listing;
 use crate::repository::Repository;
 use crate::storage::Hidden;
-use conclave_core::TimeMs;
 
 /// All that one look has shown.
 pub struct Seen {
@@ -35,7 +35,7 @@ pub struct Goal<'a> {
     pub erasure: Option<Erasure<'a>>,
     /// The time from a destruction to its erasure, if the job erases.
     pub grace_ms: Option<u64>,
-    pub now: TimeMs,
+    pub now: Clocks,
 }
 
 impl Seen {

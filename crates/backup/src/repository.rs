@@ -234,6 +234,18 @@ impl Repository {
         self.age_header(name)?.map(opener).transpose()
     }
 
+    /// Returns the readers of a backup who cannot open new files, other than `identity`. In doubt, none.
+    pub fn dropped_readers(&self, backup: &str, identity: &Identity) -> Vec<String> {
+        let first = self
+            .read(backup, identity)
+            .ok()
+            .and_then(|mut pieces| pieces.next()?.ok());
+        let mut readers = first.map(|piece| piece.readers).unwrap_or_default();
+        let own: Vec<_> = identity.recipients().collect();
+        readers.retain(|reader| !self.recipients.contains(reader) && !own.contains(reader));
+        readers
+    }
+
     pub(crate) fn place(&self, name: &str) -> String {
         self.location.join(name)
     }

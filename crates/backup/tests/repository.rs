@@ -3,8 +3,8 @@
 
 use conclave_backup::reconcile::{Done, Findings, Goal, Opening, Plan, Retention, Seen};
 use conclave_backup::{
-    BackupError, Deposit, Deposited, Identity, Packer, Replay, Report, Repository, Selection,
-    Source, Trust, Verified, Wanted,
+    BackupError, Clocks, Deposit, Deposited, Identity, Packer, Replay, Report, Repository,
+    Selection, Source, Trust, Verified, Wanted,
 };
 use conclave_core::audit::{SEGMENT_LEVEL, Subtree};
 use conclave_core::custody::Backup;
@@ -226,7 +226,7 @@ fn keep(repository: &Repository, trust: &Trust, count: usize) {
             },
             erasure: None,
             grace_ms: None,
-            now: TimeMs(0),
+            now: Clocks::default(),
         };
         let plan = Plan::of(&seen, &findings, &goal);
         if plan.actions.is_empty() {

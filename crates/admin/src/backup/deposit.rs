@@ -9,7 +9,8 @@ use super::summary::Summary;
 use crate::audit::log::page;
 use crate::error::Error;
 use crate::limits::{BACKUP_ATTEMPTS_MAX, RECORDS_PER_PAGE};
-use conclave_backup::{BackupError, Deposit, Deposited, Sequel, pieces_of_entries};
+use crate::text::printable;
+use conclave_backup::{BackupError, BackupName, Deposit, Deposited, Sequel, pieces_of_entries};
 use conclave_client::v1;
 use conclave_env::blocking::block_in_place;
 use std::sync::Arc;
@@ -53,7 +54,20 @@ impl Job {
         let newest = Arc::new(Newest::stored(&stored));
         self.cache.lock().await.newest = Some(Arc::clone(&newest));
         self.show(&stored);
+        self.check_readers(view);
         Ok(newest)
+    }
+
+    /// A job on a replaced machine may lack the options of the others.
+    fn check_readers(&self, view: &View) {
+        let dropped =
+            |before: BackupName<'_>| view.repository.dropped_readers(before.name, &view.identity);
+        for reader in block_in_place(|| view.listing.newest().map(dropped)).unwrap_or_default() {
+            let reader = printable(&reader);
+            (self.host.dialog()).warn(&format!(
+                "the backup before this one was also encrypted to {reader}. To keep this reader, give each job --recipient"
+            ));
+        }
     }
 
     /// Stores a new backup in a single file, with the records up to its confirmation.

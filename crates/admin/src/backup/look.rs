@@ -7,9 +7,9 @@ use super::identity::ClusterIdentity;
 use super::job::Job;
 use super::newest::{Evidence, Newest, Verdict};
 use crate::error::Error;
-use conclave_backup::{BackupError, Erasure, Identity, Listing, Repository, RepositoryId};
+use conclave_backup::{BackupError, Clocks, Erasure, Identity, Listing, Repository, RepositoryId};
 use conclave_client::v1;
-use conclave_core::{PlaceId, Revision, SetId, TimeMs};
+use conclave_core::{PlaceId, Revision, SetId};
 use conclave_env::blocking::block_in_place;
 use std::sync::Arc;
 
@@ -26,8 +26,7 @@ pub(super) struct View {
     pub(super) identity: Identity,
     /// `None` if the repository has no backup that the job can vouch for.
     pub(super) newest: Option<Arc<Newest>>,
-    /// The earlier of this machine's time and the cluster's. So no single clock makes the job delete or erase too soon.
-    pub(super) now: TimeMs,
+    pub(super) now: Clocks,
 }
 
 /// Saves a look from fetching or reading the same again.
@@ -78,9 +77,9 @@ impl Job {
 
     /// Returns the destructions that the repository should have lost by now.
     pub(super) fn erasure<'a>(&self, view: &'a View) -> Option<Erasure<'a>> {
-        let cutoff = TimeMs(view.now.0.saturating_sub(self.options.grace_ms()?));
+        let grace = (view.now, self.options.grace_ms()?);
         let erased = view.planned().map_or(0, |planned| planned.erased_revision);
-        (view.newest.as_ref()?.destroyed).due(cutoff, Revision(erased), &view.listing)
+        (view.newest.as_ref()?.destroyed).due(grace, Revision(erased), &view.listing)
     }
 
     async fn view(&self, cache: &mut Cache, read_again: bool) -> Result<View, Error> {
@@ -140,7 +139,10 @@ impl Job {
             .now()
             .or(cache.newest.as_ref().map(|newest| newest.backup.time));
         Ok(View {
-            now: self.host.now().min(recorded.unwrap_or_default()),
+            now: Clocks {
+                cluster: recorded.unwrap_or_default(),
+                machine: self.host.now(),
+            },
             identity: cache.opener.clone(),
             newest: cache.newest.clone(),
             cluster,

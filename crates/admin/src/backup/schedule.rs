@@ -105,7 +105,7 @@ impl<'a> Schedule<'a> {
             return *due;
         }
         let taken = last.before.map(|before| TimeMs(before.0 - 1_000));
-        let today = view.cluster.now().unwrap_or(view.now);
+        let today = view.cluster.now().unwrap_or(view.now.machine);
         // A date in the future tells nothing.
         let age_ms = taken.and_then(|taken| today.0.checked_sub(taken.0));
         let left_ms = age_ms.map_or(0, |age_ms| ms(self.every).saturating_sub(age_ms));

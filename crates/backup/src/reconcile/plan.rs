@@ -131,7 +131,10 @@ impl Planner<'_> {
 
     /// Killed commands leave drafts and uploads behind.
     fn expire_drafts(&mut self) {
-        let (listing, now) = (&self.seen.listing, self.goal.now);
+        let (listing, now) = (&self.seen.listing, self.goal.now.earliest());
+        // The store's clock dates its files. If it is behind, a draft that is being written seems old.
+        let newest = listing.file(self.goal.newest);
+        let now = newest.map_or(now, |newest| newest.modified.min(now));
         for name in listing.beginning_with(DRAFT) {
             if listing.files[name].modified.plus(DRAFT_AGE_MS_MAX) <= now {
                 self.delete(&[name.to_owned()]);
@@ -213,7 +216,7 @@ impl Planner<'_> {
             .findings
             .get(&object)
             .and_then(|found| found.locked_until);
-        if let Some(until) = lock.filter(|until| *until > self.goal.now) {
+        if let Some(until) = lock.filter(|until| *until > self.goal.now.machine) {
             return self.plan.leave(held, Some(until));
         }
         // A version may be the only good copy of a backup that somebody has overwritten.
@@ -237,12 +240,16 @@ impl Planner<'_> {
         {
             return;
         }
-        // The draft of another cluster, or of an earlier release. If it still grows, it was begun after the destructions.
+        // The draft of another cluster, or of an earlier release. It may still grow, or be an old one with a new date.
         let age_ms = self.goal.grace_ms.unwrap_or(0);
         if records.is_none()
-            && self.goal.now < file.modified.plus(age_ms)
+            && self.goal.now.earliest() < file.modified.plus(age_ms)
             && !file.name.starts_with(".unfinished-erasure-")
         {
+            let tag = file.name[DRAFT.len()..].split('-').next();
+            if records_in_draft(&file.name, tag.unwrap_or_default()).is_none() {
+                self.leave_unknown(Revision(0)..=erasure.through());
+            }
             return;
         }
         let (object, held) = (Object::of(file), Revision(0)..=erasure.through());

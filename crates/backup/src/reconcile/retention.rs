@@ -1,8 +1,8 @@
 //! [`Retention`]: which backups have expired. A backup goes only when it is beyond the count, and no undo can need it any more.
 
+use crate::clocks::Clocks;
 use crate::listing::Listing;
 use crate::names::{BackupName, EARLY, RECORDS, numbers_in};
-use conclave_core::TimeMs;
 use std::ops::Range;
 
 #[derive(Clone, Copy)]
@@ -17,7 +17,7 @@ pub struct Retention<'a> {
 
 impl Retention<'_> {
     /// Returns the files to delete, in groups. A group begins with its backup, so that no backup is left without its records.
-    pub(super) fn expired(&self, listing: &Listing, newest: &str, now: TimeMs) -> Vec<Vec<String>> {
+    pub(super) fn expired(&self, listing: &Listing, newest: &str, now: Clocks) -> Vec<Vec<String>> {
         let all: Vec<_> = listing
             .backups()
             .filter(|backup| backup.name <= newest)
@@ -47,8 +47,8 @@ impl Retention<'_> {
     }
 
     /// Whether this backup is from before the time for an undo. Then the backup before it serves no undo.
-    fn is_past(&self, backup: &BackupName<'_>, now: TimeMs) -> bool {
-        self.undo_ms == 0 || (backup.before).is_some_and(|time| time.plus(self.undo_ms) <= now)
+    fn is_past(&self, backup: &BackupName<'_>, now: Clocks) -> bool {
+        self.undo_ms == 0 || (backup.before).is_some_and(|time| now.have_passed(time, self.undo_ms))
     }
 
     /// Records continue the backups before them. So they go only if no older backup stays, and the first one that stays has them.
@@ -98,6 +98,7 @@ mod tests {
     use super::*;
     use crate::listing::records_name;
     use crate::storage::File;
+    use conclave_core::TimeMs;
 
     const HOUR_MS: u64 = 3_600_000;
 
@@ -123,6 +124,10 @@ mod tests {
             is_uneventful: &|records| !records.contains(&ending),
         };
         let now = TimeMs(backups.last().unwrap().0 * HOUR_MS + 1_000);
+        let now = Clocks {
+            cluster: now,
+            machine: now,
+        };
         for name in retention.expired(&listing, &newest, now).concat() {
             listing.files.remove(&name).unwrap();
         }
