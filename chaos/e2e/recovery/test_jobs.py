@@ -30,10 +30,13 @@ class Jobs(Watching):
                 until(lambda: len(self.files()) == 2)
                 self.assertNotIn("keys:", second.said)
                 first.kill()
+                self.register(cli, "demo/first")
                 second.says("keys:")
             self.assert_warns(cli, "no backup job runs any more")
             self.assertEqual(self.fault(cli, "no_job"), 1)
             cli("cluster backup --to repository")
+            self.assert_warns(cli, "no backup job runs any more")
+            cli("backup give-up repository --yes")
             cli.wait_for("status", is_all_right)
             self.register(cli, "demo/first")
             self.assert_warns(cli, "no backup has 1 of the registered data keys")
@@ -49,7 +52,9 @@ class Jobs(Watching):
             until(self.files)
             cli("random 1")
             pipe.read(size)
-            until(lambda: len(self.files("*.records")) > 1, "the confirmation is saved")
+            until(lambda: b"ConfirmBackup" in cli.data("audit list --start 0 --limit 9999"))
+            end = f"*-{cli('audit root')['size']:020}.records"
+            until(lambda: self.files(end), "the confirmation is saved")
             self.assertEqual(process.said, "")
 
     def test_a_backup_that_is_gone_or_damaged_is_named_and_replaced(self):
@@ -57,7 +62,7 @@ class Jobs(Watching):
             file.write_bytes(file.read_bytes()[:-1])
 
         harms = {
-            "gone": lambda: shutil.rmtree(self.folder / "repository"),
+            "gone": lambda: [it.unlink() for it in self.files()],
             "cut": lambda: cut(self.files()[-1]),
             "swapped": lambda: shutil.copy(self.files()[0], self.files()[-1]),
             "closed": lambda: [cut(it) for it in self.files("*.identity")],
@@ -65,11 +70,13 @@ class Jobs(Watching):
         with self.start() as cli:
             for name, harm in harms.items():
                 with self.subTest(name), job(cli, name) as process:
+                    self.register(cli, "demo/first")
                     process.says("keys:")
-                    until(lambda: "gone or damaged" not in self.status(cli) and len(self.files("*.identity")) == 3)
+                    until(lambda: "gone or damaged" not in self.status(cli) and self.metric(cli, "backup_missing_data_keys") == 0)
+                    self.assertEqual(len(self.files("*.identity")), 3)
                     harm()
                     self.assert_warns(cli, "the newest backup was gone or damaged")
-                    self.assertEqual(self.fault(cli, "job_problem"), 1)
+                    until(lambda: self.fault(cli, "job_problem") == 1)
                     process.says("(?s)keys:.*keys:")
                     cli(f"backup verify repository --identity cluster/alice.identity --verifier-key {cli('audit root')['verifier_key']}")
 

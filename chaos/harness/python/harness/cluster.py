@@ -83,6 +83,7 @@ def dev_cluster(
     port: int | None = None,
     log: str = "error",
     behind_s: int = 0,
+    destruction_wait_s: int | None = None,
     programs: Path = PROGRAMS,
 ) -> Iterator[Cluster]:
     """Runs an unsealed cluster with its files in `folder/cluster`. The default is a temporary folder.
@@ -96,6 +97,7 @@ def dev_cluster(
             # With `--port 0`, another test could take a port between two starts. `conclaved dev --help` has the offsets.
             offsets = (100 * kind + 10 * region + node for kind in range(6) for region in range(regions + 1) for node in range(nodes))
             line += f" --nodes {nodes} --port {port or free_port(*offsets)}"
+            line += f" --destruction-wait {destruction_wait_s}s" if destruction_wait_s else ""
         variables = clock(behind_s) | ({} if programs == PROGRAMS else search_path(programs))
         process = stack.enter_context(Process(line, folder / "conclaved.log", variables))
         greeting = process.says(r"(?m)^# Ready.*\n").said
