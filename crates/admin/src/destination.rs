@@ -7,6 +7,7 @@ use crate::files;
 use rustix::fs::OFlags;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
+use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 
 /// A destination that is open for writing.
@@ -24,9 +25,15 @@ pub fn replace(path: &Path, bytes: &[u8], dialog: &dyn Dialog) -> Result<(), Err
     draft.map_or(Ok(()), Draft::publish)
 }
 
-/// Opens a path for writing. `-` is no path: the caller opens its own standard streams.
+/// Opens a path for writing, or standard output for `-`.
 pub fn open(path: &Path, content: Content, dialog: &dyn Dialog) -> Result<Opened, Error> {
     let opened = match descriptor(path) {
+        // These two are sockets under systemd, and a socket cannot be opened by its path.
+        Some(1) => {
+            dialog.reserve_stdout();
+            io::stdout().as_fd().try_clone_to_owned().map(File::from)
+        }
+        Some(2) => io::stderr().as_fd().try_clone_to_owned().map(File::from),
         Some(number) if is_foreign(number) => Err(io::Error::other(
             "the shell has not opened this descriptor for writing",
         )),
@@ -59,8 +66,13 @@ pub fn is_stream(path: &Path) -> bool {
     descriptor(path).is_some() || fs::metadata(path).is_ok_and(|file| !file.is_file())
 }
 
+/// Whether the path is `-`, or a name of standard output.
+pub fn is_stdout(path: &Path) -> bool {
+    descriptor(path) == Some(1)
+}
+
 /// Returns the descriptor that a path such as /dev/stdout stands for. The shell may have opened a file there, which must not be replaced.
-pub fn descriptor(path: &Path) -> Option<u32> {
+fn descriptor(path: &Path) -> Option<u32> {
     if path == Path::new(files::STANDARD_STREAM) {
         return Some(1);
     }

@@ -19,6 +19,9 @@ pub trait Dialog: Send + Sync {
     /// Tells of a failure after which the procedure goes on.
     fn report_failure(&self, error: &Error);
 
+    /// Tells that standard output now has the content of a file, so that nothing else may go there.
+    fn reserve_stdout(&self) {}
+
     /// Returns whether a person is there to answer.
     fn can_ask(&self) -> bool;
 

@@ -5,10 +5,8 @@ use crate::error::CliError;
 use crate::limits::WRITE_BYTES;
 use crate::output::Output;
 use crate::{files, stdout};
-use conclave_admin::destination::{self, Opened, descriptor};
+use conclave_admin::destination::{Opened, is_stdout, open};
 use conclave_admin::draft::{Content, Draft};
-use std::io;
-use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _, BufWriter};
@@ -45,7 +43,7 @@ impl Destination {
             return Err(CliError::Terminal);
         }
         let path = out.unwrap_or(Path::new(files::STANDARD_STREAM));
-        let Opened { file, draft } = open(path, content, output)?;
+        let Opened { file, draft } = open(path, content, &output)?;
         let shown = Some(path).filter(|it| !is_stdout(it));
         Ok(Self {
             writer: buffered(tokio::fs::File::from_std(file), base64),
@@ -71,25 +69,6 @@ impl Destination {
         ended.map_err(CliError::file("write", &self.path))?;
         self.draft.map_or(Ok(()), Draft::publish)
     }
-}
-
-/// Opens what `--out` names.
-pub(crate) fn open(path: &Path, content: Content, output: Output) -> Result<Opened, CliError> {
-    let standard = match descriptor(path) {
-        Some(1) => {
-            stdout::reserve();
-            io::stdout().as_fd().try_clone_to_owned()
-        }
-        Some(2) => io::stderr().as_fd().try_clone_to_owned(),
-        Some(_) | None => return destination::open(path, content, &output),
-    };
-    let file = standard.map_err(CliError::file("write", path))?.into();
-    Ok(Opened { file, draft: None })
-}
-
-/// Whether the path is `-`, or a name of standard output.
-pub(crate) fn is_stdout(path: &Path) -> bool {
-    descriptor(path) == Some(1)
 }
 
 fn buffered(

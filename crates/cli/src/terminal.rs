@@ -68,6 +68,10 @@ impl Dialog for Output {
         self.error(error);
     }
 
+    fn reserve_stdout(&self) {
+        stdout::reserve();
+    }
+
     fn can_ask(&self) -> bool {
         can_ask()
     }

@@ -5,6 +5,7 @@ import os
 import pty
 import re
 import signal
+import socket
 import struct
 import subprocess
 import termios
@@ -134,6 +135,19 @@ class Files(Case):
     def test_a_name_of_standard_output_keeps_what_the_file_had(self):
         for name in "/dev/stdout", "/dev/fd/1", "/proc/self/fd/1":
             self.assertEqual(self.shell(f"echo db >env; conclave decrypt --in sealed --out {name} >>env; cat env"), b"db\nswordfish\n")
+
+    def test_a_checkpoint_goes_to_a_standard_stream_that_is_a_socket(self):
+        """Under systemd, both streams are sockets."""
+        for stream, name in ("stderr", "/dev/stderr"), ("stdout", "/dev/fd/1"):
+            ours, theirs = socket.socketpair()
+            with self.subTest(name), ours, theirs:
+                streams = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL, stream: theirs}
+                process = self.spawn(f"backup take --to {stream} --checkpoint-out {name}", **streams)
+                theirs.close()
+                ours.settimeout(PATIENCE_S)
+                written = ours.makefile("rb").read().decode()
+                self.assertEqual(process.wait(PATIENCE_S), 0, written)
+                self.assertRegex(written, r"(?m)^\S+\n\d+\n\S+\n\n— ")
 
     def test_only_a_descriptor_that_the_shell_has_opened_for_writing_is_written(self):
         self.assertEqual(self.shell("conclave decrypt --in sealed --out /dev/fd/5 5>five; cat five"), b"swordfish\n")

@@ -4,9 +4,10 @@ use super::audit::quorum::{QuorumArgs, with_witnesses, witnesses_text};
 use crate::error::CliError;
 use crate::parse::verifier_key;
 use crate::session::Session;
-use crate::{destination, show};
+use crate::show;
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use clap::{Args, Subcommand};
+use conclave_admin::destination;
 use conclave_admin::draft::Content;
 use conclave_admin::evidence::make::{NewPack, Options};
 use conclave_admin::evidence::regions::{Log, Regions};
@@ -145,7 +146,7 @@ async fn make(args: &MakeArgs, session: &Session) -> Result<(), CliError> {
         checkpoint: args.checkpoint.as_deref(),
     };
     let pack = NewPack::prepare(options, session.context()).await?;
-    let out = destination::open(&args.out, Content::Secret, session.output)?;
+    let out = destination::open(&args.out, Content::Secret, &session.output)?;
     // The bar shows only on a terminal. It goes at the last record, because warnings may follow.
     let bar = ProgressBar::new(pack.size);
     let advance = |records| {

@@ -3,8 +3,9 @@
 use crate::error::CliError;
 use crate::output::{one_line, printable};
 use crate::session::Session;
-use crate::{destination, show};
+use crate::show;
 use clap::Args;
+use conclave_admin::destination;
 use conclave_admin::draft::Content;
 use conclave_admin::inventory::{Cbom, Inventory, Item};
 use prost_types::Timestamp;
@@ -48,7 +49,7 @@ pub(crate) async fn run(args: &InventoryArgs, session: &Session) -> Result<(), C
             });
         }
         Cbom::create(
-            destination::open(path, Content::Public, output)?,
+            destination::open(path, Content::Public, &output)?,
             path,
             keyring,
         )

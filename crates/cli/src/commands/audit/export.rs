@@ -4,11 +4,11 @@ use crate::error::CliError;
 use crate::output::Output;
 use crate::parse::{key_name, keyring, past_moment, principal};
 use crate::session::Session;
-use crate::{destination, show, stdout};
+use crate::{show, stdout};
 use clap::{Args, ValueEnum};
 use conclave_admin::audit::export::{self, Export, append};
 use conclave_admin::audit::ocsf;
-use conclave_admin::destination::is_stream;
+use conclave_admin::destination::{self, is_stream};
 use conclave_admin::draft::Content;
 use conclave_client::v1;
 use prost_types::Timestamp;
@@ -113,9 +113,10 @@ impl<'a> Sink<'a> {
     fn open(out: Option<&'a Path>, output: Output) -> Result<Self, CliError> {
         Ok(match out.filter(|path| !destination::is_stdout(path)) {
             None => Self::Stdout,
-            Some(path) if is_stream(path) => {
-                Self::Stream(path, destination::open(path, Content::Public, output)?.file)
-            }
+            Some(path) if is_stream(path) => Self::Stream(
+                path,
+                destination::open(path, Content::Public, &output)?.file,
+            ),
             Some(path) => Self::File(path),
         })
     }
