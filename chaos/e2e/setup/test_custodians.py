@@ -155,6 +155,10 @@ class Steps(Case):
             who("custody join --identity new.txt")
         digest = ops("custody status")["nodes"][0]["handover"]["digest"]
 
+        # A node refuses the share of another custodian. The command still says which node has got it.
+        others = f"--share {bob.profile}/share.age --identity {bob.profile}/identity.txt"
+        self.assertIn("your share goes to node 1", alice.refused(f"conclave custody approve {digest} {others}"))
+
         # A join that is refused changes nothing.
         alice.refused("conclave custody join --recipient age1nonsense")
         self.assertNotIn("has not joined", alice.attempt(f"conclave custody approve {digest}").stderr.decode())

@@ -40,12 +40,11 @@ pub async fn approve(
         is_strict,
     )
     .await?;
-    let after = approval.send(&mut sender).await?;
-    context.dialog.note(&format!(
+    let note = format!(
         "your share goes to node {}; all approvals must go to the same node",
         voter.node.id
-    ));
-    Ok(after)
+    );
+    approval.send(&mut sender, Some(&note)).await
 }
 
 /// Fetches a new custodian's share into `new.share`, and proves that `new.identity` opens it. Pins the `trusted` nodes.
@@ -163,6 +162,13 @@ mod tests {
         keep(b"first", &path).unwrap();
         assert!(matches!(keep(b"second", &path), Err(Error::Exists { .. })));
         assert_eq!(std::fs::read(&path).unwrap(), b"first");
+    }
+
+    #[test]
+    fn a_new_share_does_not_go_to_standard_output() {
+        for name in ["-", "/dev/stdout"] {
+            assert_eq!(keep(b"first", name.as_ref()).unwrap_err().exit_code(), 2);
+        }
     }
 
     #[test]

@@ -90,9 +90,17 @@ impl<'a> Voter<'a> {
 }
 
 impl Approval<'_> {
-    /// Sends the share. Fails if the custodian does not know the voter.
-    pub(super) async fn send(self, sender: &mut Sender<'_>) -> Result<CustodyStatus, Error> {
+    /// Sends the share. Fails if the custodian does not know the voter. Otherwise it shows the `note`, also if the voter then refuses.
+    pub(super) async fn send(
+        self,
+        sender: &mut Sender<'_>,
+        note: Option<&str>,
+    ) -> Result<CustodyStatus, Error> {
+        let dialog = sender.context.dialog;
         let recipient = sender.recipient(self.node).await?;
+        if let Some(note) = note {
+            dialog.note(note);
+        }
         Ok(recipient.submit(Some(self.digest)).await?)
     }
 }

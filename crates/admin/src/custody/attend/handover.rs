@@ -176,7 +176,7 @@ impl Attendee<'_> {
         let digest = progress::digest(handover);
         match voter.approval(&sender.share, &digest) {
             Ok(Some(approval)) => {
-                approval.send(sender).await?;
+                approval.send(sender, None).await?;
                 self.report("you have approved the rekey".to_owned());
             }
             Ok(None) => {}
