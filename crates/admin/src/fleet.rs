@@ -107,11 +107,16 @@ pub fn without_answer(error: &ClientError) -> &'static str {
     }
 }
 
+/// Leaves out the nodes whose call has failed.
+pub fn answered<T>(answers: &[Answer<T>]) -> impl Iterator<Item = (&Node, &T)> + Clone {
+    answers
+        .iter()
+        .filter_map(|(node, answer)| Some((node, answer.as_ref().ok()?)))
+}
+
 /// Fails if the nodes that answer cannot decide anything.
 pub fn someone_leads(answers: &[Answer<v1::NodeStatus>]) -> Result<(), Error> {
-    let known = answers
-        .iter()
-        .filter_map(|(_, answer)| answer.as_ref().ok());
+    let known = answered(answers).map(|(_, status)| status);
     let voters = answers.iter().filter(|(node, _)| node.votes);
     let (up, all) = (
         voters.clone().filter(|(_, answer)| answer.is_ok()).count(),

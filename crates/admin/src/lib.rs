@@ -4,77 +4,41 @@
 //! terminal. So the command line and the simulator run the same code (docs/adr/0084).
 
 pub mod audit;
-
 pub mod authority;
-
 pub mod backup;
-
 pub mod cloud;
-
 mod context;
-
 pub mod copies;
-
 pub mod csr;
-
 pub mod custody;
-
 pub mod destination;
-
 mod dialog;
-
 pub mod draft;
-
 pub mod enrol;
-
 mod error;
-
 pub mod evidence;
-
 pub mod files;
-
 pub mod fleet;
-
 pub mod https;
-
 pub mod import;
-
 pub mod import_vault;
-
 pub mod inventory;
-
 pub mod keys;
-
 pub mod limits;
-
 pub mod manifest;
-
 pub mod members;
-
 pub mod migrate;
-
 pub mod oidc;
-
 pub mod place;
-
 pub mod plan;
-
 pub mod profiles;
-
 pub mod regions;
-
 pub mod renew;
-
 pub mod restore;
-
 pub mod status;
-
 pub mod table;
-
 pub mod text;
-
 pub mod verdict;
-
 pub mod waiting;
 
 pub use context::{Context, Profile, Settings};

@@ -55,11 +55,8 @@ pub async fn ask(node: Client) -> Result<v1::NodeStatus, ClientError> {
 
 /// Returns the last log entry that any node knows to be committed.
 pub fn committed(answers: &[Answer<v1::NodeStatus>]) -> u64 {
-    let statuses = answers
-        .iter()
-        .filter_map(|(_, answer)| answer.as_ref().ok());
-    statuses
-        .map(|status| status.committed_index)
+    fleet::answered(answers)
+        .map(|(_, status)| status.committed_index)
         .max()
         .unwrap_or(0)
 }

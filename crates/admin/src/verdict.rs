@@ -21,9 +21,8 @@ type Known<'a> = Vec<(&'a str, &'a NodeStatus)>;
 
 impl Verdict {
     pub fn of(answers: &[Answer<NodeStatus>]) -> Self {
-        let known: Known<'_> = answers
-            .iter()
-            .filter_map(|(node, answer)| Some((node.name.as_str(), answer.as_ref().ok()?)))
+        let known: Known<'_> = fleet::answered(answers)
+            .map(|(node, status)| (node.name.as_str(), status))
             .collect();
         let serving = names(&known, |status| status.seal() == SealState::Unsealed);
         let leader = names(&known, |status| status.role() == RaftRole::Leader);
@@ -169,9 +168,7 @@ impl Verdict {
 
 /// Fails if the nodes contradict each other, or cannot decide anything.
 pub fn check(answers: &[Answer<NodeStatus>]) -> Result<(), Error> {
-    let known = answers
-        .iter()
-        .filter_map(|(node, answer)| Some((node, answer.as_ref().ok()?)));
+    let known = fleet::answered(answers);
     fleet::compare_roots(
         known.map(|(node, status)| (node.name.as_str(), status.audit_size, &*status.audit_root)),
     )?;

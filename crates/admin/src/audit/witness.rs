@@ -27,16 +27,6 @@ use tokio::net::TcpListener;
 
 const STATE: Kind = Kind::new("the files of a witness", WITNESS_STATE_BYTES_MAX);
 
-/// Who a witness is, and which logs it signs.
-pub struct Options {
-    /// [`parse_name`] has checked it.
-    pub name: String,
-    /// Has the private key, and the last checkpoint of each log.
-    pub dir: PathBuf,
-    /// The verifier key or the succession of each log.
-    pub logs: Vec<String>,
-}
-
 pub struct Witness {
     name: String,
     dir: PathBuf,
@@ -69,13 +59,13 @@ pub fn parse_name(text: &str) -> Result<String, &'static str> {
 }
 
 impl Witness {
-    /// Locks the directory, and makes the private key at the first start.
+    /// Locks the directory, and makes the private key at the first start. The directory also has the last checkpoint of each log.
+    ///
+    /// [`parse_name`] has checked `name`. `logs` has the verifier key or the succession of each log that the witness signs.
     pub fn open(
-        Options {
-            name,
-            dir,
-            mut logs,
-        }: Options,
+        name: String,
+        dir: PathBuf,
+        mut logs: Vec<String>,
         entropy: &dyn Entropy,
         clock: Arc<dyn Clock>,
         dialog: Arc<dyn Dialog>,
@@ -388,13 +378,10 @@ mod tests {
     }
 
     fn open(dir: &Path) -> Result<Witness, Error> {
-        let options = Options {
-            name: "w".to_owned(),
-            dir: dir.to_owned(),
-            logs: vec![verifier_key(&seed(1), "log").unwrap()],
-        };
         Witness::open(
-            options,
+            "w".to_owned(),
+            dir.to_owned(),
+            vec![verifier_key(&seed(1), "log").unwrap()],
             &OsEntropy::new(),
             Arc::new(OsClock),
             Arc::new(Absent),

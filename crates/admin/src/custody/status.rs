@@ -1,5 +1,6 @@
 //! Asks nodes for their [`CustodyStatus`], and reads the answers.
 
+pub use crate::fleet::answered;
 use crate::fleet::{self, Answer, Node};
 use crate::limits::STATUS_MAX;
 use conclave_client::v1::{self, CustodyStatus, SealState};
@@ -19,13 +20,6 @@ pub async fn ask_all(client: &Client, nodes: Vec<Node>) -> Vec<Answer<CustodySta
 /// Finds the members, and asks each for its status. One node names the members, so no share may depend on the answers.
 pub async fn ask_members(client: &Client) -> Vec<Answer<CustodyStatus>> {
     ask_all(client, fleet::discover(client).await).await
-}
-
-/// Leaves out the nodes whose call has failed.
-pub fn answered<T>(answers: &[Answer<T>]) -> impl Iterator<Item = (&Node, &T)> + Clone {
-    answers
-        .iter()
-        .filter_map(|(node, answer)| Some((node, answer.as_ref().ok()?)))
 }
 
 /// Like [`answered`], without the nodes.

@@ -173,9 +173,7 @@ async fn roots(session: &Session) -> Result<(), CliError> {
     session
         .output
         .print(|| roots_text(&answers), || roots_json(&answers))?;
-    let known = answers
-        .iter()
-        .filter_map(|(node, answer)| Some((node, answer.as_ref().ok()?)));
+    let known = fleet::answered(&answers);
     let roots =
         known.map(|(node, root)| (node.name.as_str(), root.size, root.root_hash.as_slice()));
     fleet::compare_roots(roots)?;

@@ -3,7 +3,7 @@
 use crate::error::CliError;
 use crate::session::Session;
 use clap::Args;
-use conclave_admin::audit::witness::{Options, Witness, parse_name};
+use conclave_admin::audit::witness::{Witness, parse_name};
 use conclave_env::os::{OsClock, OsEntropy};
 use serde_json::json;
 use std::path::PathBuf;
@@ -34,14 +34,9 @@ pub(crate) struct WitnessArgs {
 }
 
 pub(super) async fn run(args: WitnessArgs, session: &Session) -> Result<(), CliError> {
-    let WitnessArgs {
-        name,
-        dir,
-        listen,
-        logs,
-    } = args;
-    let (options, dialog) = (Options { name, dir, logs }, Arc::new(session.output));
-    let witness = Witness::open(options, &OsEntropy::new(), Arc::new(OsClock), dialog)?;
+    let (entropy, clock) = (OsEntropy::new(), Arc::new(OsClock));
+    let (listen, dialog) = (args.listen, Arc::new(session.output));
+    let witness = Witness::open(args.name, args.dir, args.logs, &entropy, clock, dialog)?;
     let listener = TcpListener::bind(&listen)
         .await
         .and_then(|listener| Ok((listener.local_addr()?, listener)));

@@ -1,7 +1,6 @@
 //! `conclave custody init`.
 
 use crate::error::CliError;
-
 use crate::parse::principal;
 use crate::session::Session;
 use clap::Args;
