@@ -1,7 +1,7 @@
 //! The configuration of a replica, and the settings of openraft that follow from it.
 
 use crate::error::RaftError;
-use crate::limits::{APPEND_ENTRIES_MAX, SNAPSHOT_STEP_PARTS, SNAPSHOT_STEPS};
+use crate::limits::{APPEND_ENTRIES_MAX, QUIET_LEASES, SNAPSHOT_STEP_PARTS, SNAPSHOT_STEPS};
 use crate::patience::Patience;
 use conclave_core::members::Member;
 use conclave_core::{ClusterId, Level, NodeId, Verify};
@@ -61,6 +61,10 @@ impl ReplicaConfig {
             enable_pre_vote: Some(true),
             // Otherwise a former leader would raise the term at its start, without a pre-vote (docs/adr/0007).
             enable_leader_restore: Some(false),
+            // Otherwise a leader without a quorum renews the lease of each follower that it reaches, and this follower votes for nobody.
+            quorum_loss_probe_interval: Some(
+                self.election_timeout_max_ms.saturating_mul(QUIET_LEASES),
+            ),
             max_payload_entries: APPEND_ENTRIES_MAX,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.entries_between_snapshots()),
             // `Purger` purges the log instead: openraft would purge while a snapshot is being sent.

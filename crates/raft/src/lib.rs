@@ -25,6 +25,7 @@ mod patience;
 mod peers;
 mod purge;
 mod replica;
+mod rollbacks;
 mod roster;
 mod slot;
 mod standing;

@@ -94,6 +94,9 @@ pub const BACKOFF: [Duration; 4] = [
 pub const SILENT_HEARTBEATS: f32 = 1.5;
 /// While that port is closed, a follower asks for pre-votes this often: the others may notice it a little later.
 pub const VACANCY_PAUSE: Duration = Duration::from_millis(50);
+/// A leader without a quorum is quiet for this many leases, and then sends for as long, in turns. One lease passes until its followers
+/// may vote, and one until the follower with the newest log stands. The third is for the election itself.
+pub const QUIET_LEASES: u64 = 3;
 /// How often the status is published while only the positions in the log change.
 pub const STATUS_PAUSE: Duration = Duration::from_millis(20);
 /// Pause before a proposal or a read looks for the leader again.

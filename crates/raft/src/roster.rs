@@ -2,6 +2,7 @@
 
 use crate::addresses::Unconfirmed;
 use crate::config::ReplicaConfig;
+use crate::rollbacks::Rollbacks;
 use conclave_core::members::{Addresses, Member, Members, Seat};
 use conclave_core::{Level, NodeId};
 use conclave_proto::peer::v1::ClockReply;
@@ -23,6 +24,7 @@ pub(crate) struct Roster {
     /// Why the cluster has not given this node its seat.
     refusal: OnceLock<String>,
     pub(crate) unconfirmed: Mutex<Unconfirmed>,
+    pub(crate) rollbacks: Rollbacks,
 }
 
 impl Roster {
@@ -34,6 +36,7 @@ impl Roster {
             answers: Mutex::default(),
             refusal: OnceLock::new(),
             unconfirmed: Mutex::default(),
+            rollbacks: Rollbacks::default(),
         }
     }
 
@@ -126,10 +129,10 @@ impl Roster {
         voters.iter().filter(complains).count() * 2 > voters.len()
     }
 
-    /// Whether a node says that most voters answer it. Otherwise it cannot ask them for their votes.
-    pub(super) fn reaches_most_voters(&self, node: NodeId) -> bool {
+    /// Whether a node says that most voters answer it. Otherwise it cannot ask them for their votes. `None` if it has not said.
+    pub(super) fn reaches_most_voters(&self, node: NodeId) -> Option<bool> {
         let (voters, answers) = (self.members().those(|seat| seat.votes), self.answers.lock());
-        answers.get(&node).is_some_and(|it| {
+        answers.get(&node).map(|it| {
             let reached = voters.iter().filter(|id| !it.silent.contains(&id.0));
             reached.count() * 2 > voters.len()
         })

@@ -7,6 +7,7 @@
 
 use crate::dialer::Dialer;
 use crate::limits::{CLOCK_ANSWER_MAX, CLOCK_DIFFERENCE_MAX, CLOCK_INTERVAL, CLOCK_INTERVAL_FIRST};
+use crate::rollbacks;
 use crate::roster::Roster;
 use conclave_core::members::Addresses;
 use conclave_core::{NodeId, TimeMs};
@@ -114,7 +115,7 @@ impl AgreedTime {
             let (others, voters) = (roster.others(), roster.members().those(|seat| seat.votes));
             let asked = others
                 .iter()
-                .map(|(node, address)| ask(&dialer, (*node, address), roster.own_move(), begun));
+                .map(|(node, address)| ask(&dialer, &roster, (*node, address), begun));
             let answers = join_all(asked).await;
             let answers = others.iter().map(|(node, _)| *node).zip(answers);
             roster.hear(
@@ -158,8 +159,8 @@ pub(crate) const TIME_UNKNOWN: &str = "it does not know the time yet: too few no
 /// How far the clock of another node is ahead of ours, in milliseconds; `None` if it does not answer.
 async fn ask(
     dialer: &Dialer,
+    roster: &Roster,
     (node, address): (NodeId, &str),
-    own_move: Option<(u32, Addresses)>,
     ours: Reading,
 ) -> Option<(i64, ClockReply)> {
     let mut request = ClockRequest {
@@ -167,7 +168,7 @@ async fn ask(
         target: node.0,
         ..ClockRequest::default()
     };
-    if let Some((moves, Addresses { api, peer })) = own_move {
+    if let Some((moves, Addresses { api, peer })) = roster.own_move() {
         (request.moves, request.api_address, request.peer_address) = (moves, api, peer);
     }
     let (mut client, line) = dialer.client(node, address);
@@ -178,7 +179,12 @@ async fn ask(
     )
     .await
     {
-        Ok(Ok(reply)) => Some(reply.into_inner()),
+        Ok(Ok(reply)) => {
+            if reply.metadata().contains_key(rollbacks::HEADER) {
+                roster.rollbacks.insert(dialer.local, node);
+            }
+            Some(reply.into_inner())
+        }
         Ok(Err(status)) => {
             dialer.note(node, &line, &status);
             None

@@ -260,9 +260,12 @@ where
                 Ok(Ok(last))
             }
             Appended::Conflict => {
-                let log_id = validator
-                    .check_conflict(follower, term, prev)
-                    .map_err(refuse)?;
+                let checked = validator.check_conflict(follower, term, prev);
+                if checked.is_err() && prev.is_some() {
+                    let Peer { to, dialer, .. } = &self.peer;
+                    to.roster.rollbacks.insert(follower, dialer.local);
+                }
+                let log_id = checked.map_err(refuse)?;
                 Ok(Err(AppendError::Conflict { log_id, hint: None }))
             }
             Appended::HigherVote(vote) if vote > asked.vote => {

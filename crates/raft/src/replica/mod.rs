@@ -11,6 +11,7 @@ mod port;
 mod propose;
 mod read;
 mod reconciler;
+mod rollbacks;
 mod vacancy;
 
 pub use members::Follower;
@@ -250,6 +251,8 @@ impl Replica {
         core.spawn_tasks(log_store, on_disk);
         let replica = Self(core);
         replica.load_addresses()?;
+        let keep_rollbacks = rollbacks::load(&replica)?;
+        replica.0.tasks.lock().spawn(keep_rollbacks);
         if let Some(claim) = claim::begin(&replica, &*env.entropy).await? {
             replica.0.tasks.lock().spawn(claim);
         }

@@ -124,7 +124,8 @@ impl Reconciler {
         } else if self.reached.elapsed() > self.patience.stretch(UNREACHABLE_MAX) {
             // After a transfer, this node serves nobody until the other node has won its election.
             fit.retain(|it| {
-                !self.roster.is_unreachable(*it) && self.roster.reaches_most_voters(*it)
+                !self.roster.is_unreachable(*it)
+                    && self.roster.reaches_most_voters(*it) == Some(true)
             });
         }
         if std::mem::replace(&mut self.seen, wanted) != wanted {
@@ -135,7 +136,12 @@ impl Reconciler {
                 return to;
             }
         }
-        closest(metrics, &fit, self.patience).filter(|_| !fit.contains(&own))
+        if fit.contains(&own) {
+            return None;
+        }
+        // A tiebreaker may be the only node that reaches the former leader. That one would lose its election, again and again.
+        fit.retain(|it| self.roster.reaches_most_voters(*it) != Some(false));
+        closest(metrics, &fit, self.patience)
     }
 
     async fn take(&mut self, metrics: &Metrics, step: Step) {

@@ -19,6 +19,7 @@ mod impostors;
 mod level;
 mod lies;
 mod members;
+mod partitions;
 mod peer_port;
 mod segments;
 mod support;

@@ -16,6 +16,7 @@ use crate::peers::stream::{Answered, committed_to_reply, not_leader};
 use crate::peers::wire::{Appended, AskForVote};
 use crate::replica::read::LeaderRead;
 use crate::replica::{Core, claim};
+use crate::rollbacks;
 use crate::types::Types;
 use conclave_core::{Command, LogIndex, NodeId};
 
@@ -34,6 +35,7 @@ use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
+use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status, Streaming};
 
 impl PeerApi {
@@ -304,13 +306,18 @@ impl PeerService for PeerApi {
             .hear_move(caller, asked.moves, Addresses { api, peer });
         let time_ms = self.0.time.own().0;
         let level = self.0.config.level.number();
-        Ok(Response::new(ClockReply {
+        let mut reply = Response::new(ClockReply {
             time_ms,
             level,
             caller_is_removed,
             silent: self.0.roster.silent(),
             condition: None,
-        }))
+        });
+        if self.0.roster.rollbacks.witness_of(caller).is_some() {
+            let yes = MetadataValue::from_static("yes");
+            reply.metadata_mut().insert(rollbacks::HEADER, yes);
+        }
+        Ok(reply)
     }
 
     /// Sealed nodes answer too, because nothing in a digest is secret.

@@ -22,6 +22,8 @@ struct Switchboard {
     cut: BTreeSet<NodeId>,
     barred: Option<[NodeId; 2]>,
     walled: BTreeSet<NodeId>,
+    /// The first node cannot call the second one.
+    blocked: BTreeSet<[NodeId; 2]>,
     /// How often each node was cut off. Connections from before a cut stay broken.
     cuts: BTreeMap<NodeId, usize>,
     /// How many connections each node has tried to open.
@@ -88,9 +90,16 @@ impl Wires {
         self.0.lock().walled.insert(node);
     }
 
+    /// In each pair, the first node cannot call the second one, and is not told why. Replaces the earlier pairs.
+    pub(crate) fn block(&self, calls: impl IntoIterator<Item = [u64; 2]>) {
+        self.0.lock().blocked = calls.into_iter().map(|ends| ends.map(NodeId)).collect();
+    }
+
     fn are_walled(&self, [from, to]: [NodeId; 2]) -> bool {
-        let walled = &self.0.lock().walled;
-        walled.contains(&to) && !walled.contains(&from)
+        let Switchboard {
+            walled, blocked, ..
+        } = &*self.0.lock();
+        (walled.contains(&to) && !walled.contains(&from)) || blocked.contains(&[from, to])
     }
 
     fn are_barred(&self, ends: [NodeId; 2]) -> bool {
