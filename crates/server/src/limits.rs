@@ -326,6 +326,12 @@ pub(crate) const BACKUP_LAG_MAX_MS: u64 = 10 * 60_000;
 pub(crate) const ERASURE_DELAY_MS: std::ops::RangeInclusive<u64> = 60_000..=3_600_000;
 /// How often a node compares its ports with its address.
 pub const PORTS_LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a node looks whether its line in `systemctl status` is still true.
+pub const CONDITION_LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// A sealed node first says so in its log after this time. By then an auto-unseal is over, and so are the HSM's messages of the start.
+pub const SEALED_LOG_DELAY: Duration = Duration::from_secs(5);
+/// How often the node repeats this line.
+pub const SEALED_LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// For a connection to the new address of a member that moves.
 pub const MOVE_PROBE_MAX: Duration = Duration::from_secs(3);
 /// How often a node tries to take over a port that it has just closed, and the pause between two tries.

@@ -3,7 +3,7 @@
 use conclave_server::RecentWarnings;
 use conclave_server::config::LogFormat;
 use std::sync::OnceLock;
-use tracing_subscriber::filter::{EnvFilter, LevelFilter};
+use tracing_subscriber::filter::{EnvFilter, LevelFilter, Targets};
 use tracing_subscriber::fmt::layer;
 use tracing_subscriber::prelude::*;
 use tracing_subscriber::{Registry, reload};
@@ -58,7 +58,11 @@ pub(crate) fn start(level: &str, format: LogFormat, is_strict: bool) -> Result<(
     let recent = layer()
         .with_ansi(false)
         .with_writer(RecentWarnings::default);
-    let both = log.and_then(recent.with_filter(LevelFilter::WARN));
+    // The repeated line of a sealed node would push out the warning that explains it.
+    let kept = Targets::new()
+        .with_default(LevelFilter::WARN)
+        .with_target(crate::condition::TARGET, LevelFilter::OFF);
+    let both = log.and_then(recent.with_filter(kept));
     tracing_subscriber::registry()
         .with(filter)
         .with(both)

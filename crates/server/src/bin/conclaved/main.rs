@@ -1,6 +1,7 @@
 //! `conclaved`: a node. Parses the command line, builds the real environment, and runs until it is told to stop.
 
 mod check;
+mod condition;
 mod dev;
 mod drill;
 mod enrol;
@@ -263,6 +264,7 @@ async fn run(config: Config) -> anyhow::Result<()> {
         biased;
         () = stop => {}
         () = reloads => {}
+        never = condition::report(running.node.context()) => match never {},
         why = running.node.dismissed() => tracing::warn!("{why}"),
     }
     running.shutdown().await;

@@ -16,7 +16,7 @@ use conclave_core::State;
 use conclave_core::limits::TIME_CORRECTED_MIN_MS;
 use conclave_proto::text::printable;
 use conclave_proto::{findings, v1 as wire};
-use conclave_raft::Role;
+use conclave_raft::{Replica, Role};
 
 fn role(role: Role) -> wire::RaftRole {
     match role {
@@ -29,6 +29,11 @@ fn role(role: Role) -> wire::RaftRole {
 }
 
 impl NodeContext {
+    pub fn current_seal_state(&self) -> wire::SealState {
+        let has_custody = |replica: Replica| replica.with_state(|state| state.custody().is_some());
+        self.seal_state(self.replica.any().is_some_and(has_custody))
+    }
+
     pub(super) fn condition(&self) -> wire::NodeCondition {
         let set = self
             .replica
@@ -186,6 +191,7 @@ impl NodeContext {
                 state.time(),
             )
         });
+        let state_fault = (replica.agreement().fault()).or_else(|| replica.rollback_fault());
         let ahead_ms = replica.time().map(|now| recorded.0.saturating_sub(now.0));
         let is_wrong = |ahead_ms: &u64| *ahead_ms >= TIME_CORRECTED_MIN_MS;
         let (snapshot_received_bytes, snapshot_bytes) = replica.arrival().unwrap_or_default();
@@ -208,7 +214,7 @@ impl NodeContext {
             log_syncs_total: replica.log_syncs(),
             clock_fault: replica.clock_fault().unwrap_or_default(),
             level_fault: replica.level_fault().unwrap_or_default(),
-            state_fault: replica.agreement().fault().unwrap_or_default(),
+            state_fault: state_fault.unwrap_or_default(),
             recorded_ahead_ms: ahead_ms.filter(is_wrong).unwrap_or_default(),
             ..common
         }
