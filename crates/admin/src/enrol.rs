@@ -4,7 +4,7 @@ use crate::authority::Directory;
 use crate::custody::identity::{Lock, own_identity};
 use crate::limits::STATUS_MAX;
 use crate::profiles::Enrolled;
-use crate::renew::accept;
+use crate::renew::{accept, check_has_begun, does_not_work};
 use crate::waiting::Waiting;
 use crate::{Context, Error, fleet};
 use conclave_client::v1;
@@ -152,6 +152,9 @@ impl Enrolment<'_> {
         } else {
             pending.ask(invitation, waiting, context).await?
         };
+        if profile.cert().exists() {
+            check_has_begun(&certificate).map_err(|why| does_not_work(&why))?;
+        }
         replace(&profile.key(), pending.key.pem())?;
         replace(&profile.cert(), certificate.pem())?;
         replace(&profile.ca(), bundle(&authorities))?;

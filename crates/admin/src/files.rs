@@ -1,6 +1,7 @@
 //! Reads the start of a stream, and writes files that only their owner can read.
 
 use crate::error::Error;
+use rustix::fs::{Access, access};
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{ErrorKind, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, chown};
@@ -30,7 +31,10 @@ pub fn input_name(path: Option<&Path>) -> &Path {
 
 /// Writes a new file, mode 0600, and syncs it. Never overwrites.
 pub fn write_new(path: &Path, bytes: &[u8]) -> Result<(), Error> {
-    let mut file = create_new(path)?;
+    fill(create_new(path)?, path, bytes)
+}
+
+fn fill(mut file: File, path: &Path, bytes: &[u8]) -> Result<(), Error> {
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
     file.write_all(bytes)
         .and_then(|()| file.sync_all())
@@ -38,12 +42,15 @@ pub fn write_new(path: &Path, bytes: &[u8]) -> Result<(), Error> {
         .map_err(Error::file("write", path))
 }
 
-/// Replaces a file, or makes it, mode 0600. After a crash, it is either the old or the new file.
+/// Replaces a file, or makes it, mode 0600, and keeps its owner. After a crash, it is either the old or the new file.
 pub fn replace(path: &Path, bytes: &[u8]) -> Result<(), Error> {
     check_is_file(path)?;
     let draft = conclave_pki::files::draft_of(path);
     drop(fs::remove_file(&draft));
-    let mut written = write_new(&draft, bytes);
+    let mut written = create_new(&draft).and_then(|file| {
+        conclave_pki::files::keep_owner(&file, path);
+        fill(file, &draft, bytes)
+    });
     if let Err(Error::File { path: named, .. }) = &mut written {
         path.clone_into(named);
     }
@@ -53,16 +60,26 @@ pub fn replace(path: &Path, bytes: &[u8]) -> Result<(), Error> {
     renamed.map_err(Error::file("write", path))
 }
 
-/// Like [`replace`], but keeps the file's owner and mode, because a service may read it.
+/// Like [`replace`], but follows a link, and also keeps the file's mode, because a service may read it.
 pub fn rewrite(path: &Path, text: &str) -> Result<(), Error> {
-    let path = &conclave_input::locate(Path::new(""), path)
-        .canonicalize()
-        .map_err(Error::file("write", path))?;
+    let path = &resolve(path)?;
     let old = fs::metadata(path).map_err(Error::file("write", path))?;
     conclave_pki::files::replace(path, text)?;
     // Only root can do this, and only root needs it.
     drop(chown(path, Some(old.uid()), Some(old.gid())));
     fs::set_permissions(path, old.permissions()).map_err(Error::file("write", path))
+}
+
+/// Fails if [`rewrite`] could not make its temporary file. Changes nothing.
+pub(crate) fn check_can_rewrite(path: &Path) -> Result<(), Error> {
+    let dir = resolve(path)?.with_file_name(".");
+    let checked = access(&dir, Access::WRITE_OK);
+    checked.map_err(|error| Error::file("write", path)(error.into()))
+}
+
+fn resolve(path: &Path) -> Result<PathBuf, Error> {
+    let resolved = conclave_input::locate(Path::new(""), path).canonicalize();
+    resolved.map_err(Error::file("write", path))
 }
 
 pub fn with_ending(path: &Path, ending: &str) -> PathBuf {

@@ -125,6 +125,10 @@ impl Certificate {
         days.max(1).try_into().unwrap_or(u16::MAX)
     }
 
+    pub fn has_begun(&self) -> bool {
+        self.begins() <= now()
+    }
+
     pub fn has_ended(&self) -> bool {
         self.ends() <= now()
     }

@@ -25,6 +25,8 @@ pub(super) struct Pin {
     pub(super) name: String,
     /// Where the custodian has met the node.
     pub(super) address: String,
+    /// What the custodian has written after the address. Empty, or begins with a space.
+    note: String,
 }
 
 pub(super) struct KnownNodes {
@@ -71,18 +73,24 @@ impl KnownNodes {
 
     /// Pins the key, in place of an earlier key of this node.
     pub(super) fn pin(&mut self, node: &Node, key: NodeKey) {
-        let (name, address) = (text::one_line(&node.name), one_word(&node.address));
-        let pins = self.pins.get_or_insert_default();
-        pins.insert(node.id, Pin { key, name, address });
+        let pin = Pin {
+            key,
+            // Otherwise the name could pass for an address, or for a note.
+            name: text::one_line(&node.name).replace([':', '#'], "_"),
+            address: one_word(&node.address),
+            note: String::new(),
+        };
+        self.pins.get_or_insert_default().insert(node.id, pin);
     }
 
     pub(super) fn save(&self) -> Result<(), Error> {
         let line = |(id, pin): (&u64, &Pin)| {
             format!(
-                "{id} {} {} {}\n",
+                "{id} {} {} {}{}\n",
                 hex::encode(pin.key),
                 pin.name,
-                pin.address
+                pin.address,
+                pin.note
             )
         };
         let lines: Vec<_> = self.pins.iter().flatten().map(line).collect();
@@ -91,7 +99,7 @@ impl KnownNodes {
 }
 
 fn one_word(address: &str) -> String {
-    text::one_line(address).split_whitespace().collect()
+    text::one_line(address).replace(|letter: char| letter.is_whitespace() || letter == '#', "")
 }
 
 /// Names the file. The name is the same for all shares of one custodian in one cluster, so that the pins outlive a rekey.
@@ -118,19 +126,26 @@ fn read(path: &Path) -> Result<Option<BTreeMap<u64, Pin>>, Error> {
     })
 }
 
-/// Fails with the number of a wrong line.
+/// Fails with the number of a wrong line. The address is the first word with a colon, and all after it is a note.
 fn parse(text: &str) -> Result<BTreeMap<u64, Pin>, usize> {
     let entry = |line: &str| {
+        let (line, comment) = line.split_at(line.find('#').unwrap_or(line.len()));
         let mut words = line.split_whitespace();
         let id = words.next()?.parse().ok()?;
         let key = hex::decode(words.next()?).ok()?.try_into().ok()?;
-        let mut words: Vec<_> = words.collect();
-        let has_name = words.len() > 1;
-        let address = words
-            .pop_if(|word| has_name || word.contains(':'))?
-            .to_owned();
-        let name = words.join(" ");
-        Some((id, Pin { key, name, address }))
+        let words: Vec<_> = words.collect();
+        let (name, rest) = words.split_at(words.iter().position(|word| word.contains(':'))?);
+        let note = rest[1..]
+            .iter()
+            .chain([&comment])
+            .filter(|word| !word.is_empty());
+        let pin = Pin {
+            key,
+            name: name.join(" "),
+            address: rest[0].to_owned(),
+            note: note.flat_map(|word| [" ", *word]).collect(),
+        };
+        Some((id, pin))
     };
     let mut pins = BTreeMap::new();
     for (line, number) in text.lines().map(str::trim).zip(1_usize..) {
@@ -172,6 +187,28 @@ mod tests {
         known.save().unwrap();
         let pins = read(&known.path).unwrap().unwrap();
         assert_eq!((pins.len(), pins[&1].key), (1, [1; 32]));
+    }
+
+    #[test]
+    fn a_note_is_no_address_and_stays() {
+        let dir = tempfile::tempdir().unwrap();
+        let line = format!("1 {} kms1 kms1:7400", "ab".repeat(32));
+        for note in ["# checked by phone", "#at 10:30", "checked at 10:30"] {
+            let (path, text) = (dir.path().join("pins"), format!("{line} {note}\n"));
+            let pins = parse(&text).unwrap();
+            assert_eq!(pins[&1].address, "kms1:7400");
+            let known = KnownNodes {
+                path,
+                pins: Some(pins),
+            };
+            known.save().unwrap();
+            assert!(
+                std::fs::read_to_string(&known.path)
+                    .unwrap()
+                    .ends_with(&text)
+            );
+        }
+        assert_eq!(parse(&line.replace("kms1:7400", "# at 10:30")), Err(1));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! [`Collected`]: what all endpoints say about our certificate, the authorities and the members.
 
-use super::{own_certificate, trusts};
+use super::{check_has_begun, own_certificate, trusts};
 use crate::{Context, Error, fleet};
 use conclave_client::Client;
 use conclave_client::v1::{CollectCertificateRequest, CollectCertificateResponse};
@@ -27,7 +27,35 @@ pub(super) struct Reply {
 impl Collected {
     /// Asks all endpoints. Fails if none answers.
     pub(super) async fn ask(deadline: Duration, context: Context<'_>) -> Result<Self, Error> {
-        let client = connect(deadline, context)?;
+        let client = match own_certificate(context).filter(Certificate::has_ended) {
+            // The usual client refuses a certificate that has ended.
+            Some(own) => connect_with(&own, deadline, context)?,
+            None => context.profile.connect(deadline)?,
+        };
+        Self::ask_with(client).await
+    }
+
+    /// Asks again with a new certificate, which also shows the nodes that it is in use. Fails with the cause unless it works here, and
+    /// at most of the endpoints that have answered.
+    pub(super) async fn try_out(
+        &self,
+        new: &Certificate,
+        context: Context<'_>,
+    ) -> Result<(), String> {
+        check_has_begun(new)?;
+        let client = connect_with(new, self.client.deadline(), context);
+        let trial = Self::ask_with(client.map_err(|error| error.to_string())?).await;
+        let working = trial.map_err(|error| error.to_string())?.replies.len();
+        if 2 * working <= self.replies.len() {
+            return Err(format!(
+                "only {working} of {} nodes take it",
+                self.replies.len()
+            ));
+        }
+        Ok(())
+    }
+
+    async fn ask_with(client: Client) -> Result<Self, Error> {
         let ask = async |endpoint: &str| {
             let (node, request) = (client.node(endpoint)?, CollectCertificateRequest::default());
             Ok::<_, Error>(Reply {
@@ -86,11 +114,12 @@ impl Collected {
     }
 }
 
-/// Makes a client, also with a certificate that has ended. The usual client refuses that.
-fn connect(deadline: Duration, context: Context<'_>) -> Result<Client, Error> {
-    let Some(own) = own_certificate(context).filter(Certificate::has_ended) else {
-        return context.profile.connect(deadline);
-    };
+/// Makes a client that shows this certificate, with the profile's key.
+fn connect_with(
+    own: &Certificate,
+    deadline: Duration,
+    context: Context<'_>,
+) -> Result<Client, Error> {
     let settings = context.profile.settings()?;
     let failed = |problem: String| Error::Tls { problem };
     let keys = Input::read(&settings.cert_key, Kind::KEY)?.private_keys()?;

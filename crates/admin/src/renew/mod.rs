@@ -6,10 +6,10 @@ mod upkeep;
 
 pub use upkeep::{after_command, before_command, keep_current};
 
-use crate::files::rewrite;
+use crate::files::{check_can_rewrite, rewrite};
 use crate::limits::STATUS_MAX;
 use crate::profiles::Enrolled;
-use crate::{Context, Error};
+use crate::{Context, Error, text};
 use collected::Collected;
 use conclave_client::v1;
 use conclave_env::RemoteIdentity;
@@ -22,13 +22,39 @@ pub struct Renewal {
     pub certificate: Certificate,
     pub is_new: bool,
     pub has_new_authorities: bool,
+    /// Why the certificate that waits on the nodes was not taken.
+    refusal: Option<String>,
 }
 
 /// Rewrites the profile's certificate and authorities, if the nodes have newer ones. Also works after the certificate has ended.
+/// A new certificate replaces the old one only after it has worked.
 /// `confirmed` is the fingerprint of an authority that custodians have installed, from its holder.
 pub async fn renew(confirmed: Option<&str>, context: Context<'_>) -> Result<Renewal, Error> {
     let renewal = fetch(context.deadline_or(STATUS_MAX), confirmed, context).await;
-    renewal.map_err(|error| explain(error, context))
+    let mut renewal = renewal.map_err(|error| explain(error, context))?;
+    match renewal.refusal.take() {
+        Some(why) => Err(does_not_work(&why)),
+        None => Ok(renewal),
+    }
+}
+
+/// Fails with the cause if a client on this machine would refuse the certificate as too early.
+pub(crate) fn check_has_begun(new: &Certificate) -> Result<(), String> {
+    if new.has_begun() {
+        return Ok(());
+    }
+    let begin = text::time_ms(new.begins().0);
+    Err(format!(
+        "it begins only at {begin}, which is later than this machine's clock"
+    ))
+}
+
+pub(crate) fn does_not_work(why: &str) -> Error {
+    Error::Nodes {
+        problem: format!("your new certificate does not work, so you keep the old one: {why}"),
+        remedy: "check the clocks of this machine, the nodes and the authority, and repeat this command. If the authority's clock was \
+                 wrong, have its holder issue the certificate again",
+    }
 }
 
 /// Returns the authorities that most endpoints trust, of those that we trust.
@@ -87,7 +113,8 @@ async fn fetch(
         (
             answer.endorsements.len(),
             Reverse(answer.authorities.len()),
-            new.as_ref().map(|new| (new.begins(), new.ends())),
+            new.as_ref()
+                .map(|new| (new.has_begun(), new.begins(), new.ends())),
         )
     });
     let ((new, authorities), _) = best.expect("a node has answered");
@@ -104,11 +131,16 @@ async fn fetch(
     if has_new_authorities {
         rewrite(&settings.ca, &bundle(&authorities))?;
     }
+    let mut refusal = None;
     if let Some(new) = &new {
-        rewrite(&settings.cert, &new.pem())?;
-        // Shows the nodes that the new certificate is in use.
-        Collected::ask(deadline, context).await?;
+        // After the trial, the authority believes that we have the certificate.
+        check_can_rewrite(&settings.cert)?;
+        match collected.try_out(new, context).await {
+            Ok(()) => rewrite(&settings.cert, &new.pem())?,
+            Err(why) => refusal = Some(why),
+        }
     }
+    let new = new.filter(|_| refusal.is_none());
     if let Some(profile) = own_profile(context) {
         members::follow(&profile, &collected, context).await?;
     }
@@ -116,6 +148,7 @@ async fn fetch(
         is_new: new.is_some(),
         certificate: new.unwrap_or(old),
         has_new_authorities,
+        refusal,
     })
 }
 
