@@ -60,7 +60,7 @@ fn describe(seal: SealState, context: &NodeContext) -> String {
     }
 }
 
-/// Sends the text as sd_notify(3) does, to a socket in the file system. Never waits.
+/// Sends the text as `sd_notify` does, to a socket in the file system. Never waits.
 fn show(socket: &OsStr, line: &str) -> io::Result<()> {
     let sender = UnixDatagram::unbound()?;
     sender.set_nonblocking(true)?;
