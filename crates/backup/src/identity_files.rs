@@ -4,12 +4,11 @@ use crate::error::BackupError;
 use crate::identity::Identity;
 use crate::limits::{IDENTITY_FILE_BYTES_MAX, IDENTITY_FILES_MAX};
 use crate::listing::Listing;
+use crate::names::IDENTITY;
 use crate::repository::Repository;
 use crate::trust::tag;
 use conclave_crypto::backup_identity::file_tag;
 use conclave_crypto::{decrypt_with, encrypt_to};
-
-pub(crate) const IDENTITY: &str = ".identity";
 
 impl Repository {
     /// Writes the file of each custodian who lacks a good one. Takes their names and recipients, and returns names.

@@ -1,7 +1,8 @@
 //! [`Listing`]: the files that a repository had at one moment, as one cluster sees them.
 
-use crate::identity_files::IDENTITY;
-use crate::names::{BACKUP, BackupName, EARLY, KEY, MARKER, OwnerName, RECORDS, numbers_in};
+use crate::names::{
+    BACKUP, BackupName, EARLY, IDENTITY, KEY, MARKER, OwnerName, RECORDS, numbers_in,
+};
 use crate::storage::File;
 use crate::trust::Trust;
 use conclave_core::ClusterId;
@@ -95,7 +96,7 @@ impl Listing {
         self.identity_files().next().is_some()
     }
 
-    pub fn identity_files(&self) -> impl Iterator<Item = &File> {
+    pub(crate) fn identity_files(&self) -> impl Iterator<Item = &File> {
         let own = self.beginning_with(&self.tag);
         own.filter(|name| name.ends_with(IDENTITY))
             .map(|name| &self.files[name])

@@ -10,6 +10,7 @@ pub(crate) const EARLY: &str = ".early";
 pub(crate) const KEY: &str = ".key";
 /// A file `TAG.repository` has a number that no other repository has.
 pub(crate) const MARKER: &str = ".repository";
+pub(crate) const IDENTITY: &str = ".identity";
 pub(crate) const OWNER: &str = ".owner";
 pub(crate) const SEGMENT: &str = ".segment";
 pub(crate) const PART: &str = ".part";

@@ -2,10 +2,10 @@
 
 use super::heartbeat::Task;
 use super::job::Job;
-use super::look::View;
 use super::newest::Newest;
 use super::schedule::Kind;
 use super::summary::Summary;
+use super::view::View;
 use crate::audit::log::page;
 use crate::error::Error;
 use crate::limits::{BACKUP_ATTEMPTS_MAX, RECORDS_PER_PAGE};

@@ -3,8 +3,8 @@
 use super::checkpoint;
 use super::heartbeat::Heartbeat;
 use super::host::Host;
-use super::look::{Cache, View};
 use super::options::Options;
+use super::view::{Cache, View};
 use crate::audit::log::{self, ask_for_root};
 use crate::error::Error;
 use conclave_backup::storage::Location;

@@ -5,40 +5,16 @@ use super::cluster::Cluster;
 use super::heartbeat::Task;
 use super::identity::ClusterIdentity;
 use super::job::Job;
-use super::newest::{Evidence, Newest, Verdict};
+use super::verdict::{Evidence, Verdict};
+use super::view::{Cache, View};
 use crate::error::Error;
-use conclave_backup::{BackupError, Clocks, Erasure, Identity, Listing, Repository, RepositoryId};
+use conclave_backup::{BackupError, Clocks, Erasure, Listing, Repository, RepositoryId};
 use conclave_client::v1;
 use conclave_core::{PlaceId, Revision, SetId};
 use conclave_env::blocking::block_in_place;
 use std::sync::Arc;
 
 const GONE: &str = "the newest backup was gone or damaged, and the job takes another. Find out why";
-
-pub(super) struct View {
-    /// From just before the listing.
-    pub(super) cluster: Cluster,
-    pub(super) listing: Listing,
-    pub(super) id: RepositoryId,
-    /// Encrypts new files as they should be.
-    pub(super) repository: Repository,
-    /// Opens the backups, if they are encrypted for the custodians.
-    pub(super) identity: Identity,
-    /// `None` if the repository has no backup that the job can vouch for.
-    pub(super) newest: Option<Arc<Newest>>,
-    pub(super) now: Clocks,
-}
-
-/// Saves a look from fetching or reading the same again.
-#[derive(Default)]
-pub(super) struct Cache {
-    pub(super) newest: Option<Arc<Newest>>,
-    identity: Option<Arc<ClusterIdentity>>,
-    /// Also has the identities from before the secrets were replaced.
-    opener: Identity,
-    /// Below level 5, only this process knows that a repository was here.
-    repository: Option<PlaceId>,
-}
 
 impl Job {
     /// Looks, and tells the heartbeat. With `read_again`, verifies the newest backup even if its file seems unchanged.
@@ -218,20 +194,6 @@ impl Job {
             )
         };
         state(before) != state(now)
-    }
-}
-
-impl View {
-    pub(super) fn planned(&self) -> Option<&v1::PlannedRepository> {
-        self.cluster.planned(self.id.id)
-    }
-
-    pub(super) fn destination(&self) -> v1::BackupDestination {
-        v1::BackupDestination {
-            name: self.id.name.clone(),
-            repository_id: self.id.id.0.into(),
-            has_older_backups: self.listing.newest().is_some(),
-        }
     }
 }
 

@@ -23,7 +23,9 @@ mod schedule;
 mod summary;
 pub mod take;
 mod upkeep;
+mod verdict;
 pub mod verify;
+mod view;
 
 pub use host::Host;
 pub use options::{Options, TakeOver};

@@ -1,7 +1,7 @@
 //! [`Records`]: saves the audit records after the newest backup, and notes which of them matter for the backups.
 
 use super::job::Job;
-use super::look::View;
+use super::view::View;
 use crate::audit::log::{log_at, page};
 use crate::error::Error;
 use crate::limits::BACKUP_ENDINGS_MAX;

@@ -1,10 +1,10 @@
 //! [`Schedule`]: decides whether a backup is due. It goes on from the repository's newest backup, so a restart takes no extra one.
 
 use super::cluster::{Cluster, time_ms};
-use super::look::View;
 use super::newest::Newest;
 use super::options::{Options, ms};
 use super::records::Seen;
+use super::view::View;
 use crate::limits::EARLY_BACKUPS_APART;
 use conclave_core::{Revision, TimeMs};
 use std::time::Duration;

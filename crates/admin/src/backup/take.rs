@@ -4,11 +4,11 @@ use super::cluster::Cluster;
 use super::heartbeat::Task;
 use super::host::Host;
 use super::job::Job;
-use super::look::View;
 use super::options::Options;
 use super::records::Records;
 use super::schedule::{Kind, Schedule, Situation};
 use super::upkeep::Upkeep;
+use super::view::View;
 use crate::context::Context;
 use crate::error::Error;
 use crate::limits::{

@@ -2,9 +2,9 @@
 
 use super::heartbeat::Task;
 use super::job::Job;
-use super::look::View;
 use super::newest::Newest;
 use super::records::Records;
+use super::view::View;
 use crate::error::Error;
 use crate::limits::{ERASURE_REPORTS_APART_MAX, UPKEEP_ROUNDS_MAX};
 use crate::text::time_ms;

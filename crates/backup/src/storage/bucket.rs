@@ -162,6 +162,8 @@ impl Bucket {
 
     fn put_whole(&self, path: &Path, bytes: PutPayload, mode: Put<'_>) -> io::Result<()> {
         if let Put::Replace(etag) = mode {
+            // MinIO ignores the condition if the file was deleted.
+            self.check_unchanged(path, mode)?;
             let condition = PutMode::Update(UpdateVersion {
                 e_tag: Some(format!("\"{etag}\"")),
                 version: None,
@@ -428,7 +430,7 @@ mod tests {
 
     #[test]
     fn a_profile_gives_its_keys_or_an_error() {
-        let file = tempfile::NamedTempFile::new().unwrap();
+        let file = NamedTempFile::new().unwrap();
         let text = "\u{feff}[default]\r\naws_access_key_id=other\r\n[kms]\r\naws_access_key_id = ours\r\n[sso]\r\nregion = x\r\n";
         std::fs::write(&file, text).unwrap();
         let id = |pairs: &[(&str, &str)]| {

@@ -2,27 +2,16 @@
 
 use super::Custodians;
 use super::handover_kind::HandoverKind;
-use crate::codec::Later;
 use crate::descriptor::{About, Descriptor};
 use crate::entry::Entry;
-use crate::ids::{LogIndex, SetId, TimeMs};
+use crate::ids::TimeMs;
 use crate::level::Feature;
-use crate::places::{Destination, RepositoryErasure};
+use crate::places::{Backup, Destination, RepositoryErasure};
 use crate::refusal::{HandoverRefusal, Refusal};
 use crate::rules::{Actor, Permission, Scope};
 use crate::shared::Shared;
 use conclave_record::AuditOperation as Op;
 use serde::{Deserialize, Serialize};
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Backup {
-    /// The last entry of the log that the state has applied.
-    pub index: LogIndex,
-    pub time: TimeMs,
-    /// Only these shares unseal a cluster that is restored from the backup.
-    pub set: SetId,
-    pub later: Later<()>,
-}
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BackupStep {

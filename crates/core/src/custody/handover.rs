@@ -3,7 +3,6 @@
 //! An administrator proposes a handover. A quorum of the custodians approves it with their shares, and a node draws the new
 //! custody. When all new custodians have confirmed their shares, one log entry replaces the old custody with the new one.
 
-use super::backup::Backup;
 use super::handover_kind::HandoverKind;
 use super::set::Custody;
 use crate::codec::{Later, later_fields};
@@ -13,6 +12,7 @@ use crate::level::Feature;
 use crate::limits::{CUSTODIANS_MAX, OVERLAP_MAX_MS, SHARE_PROVED_WITHIN_MS};
 use crate::material::Wrapped;
 use crate::names::PrincipalName;
+use crate::places::Backup;
 use crate::refusal::Missing;
 use crate::rules::{Permission, Scope};
 use conclave_record::AuditOperation as Op;

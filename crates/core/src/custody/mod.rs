@@ -13,7 +13,8 @@ mod set;
 mod signers;
 mod steps;
 
-pub use backup::{Backup, BackupStep};
+pub use crate::places::Backup;
+pub use backup::BackupStep;
 pub use handover::{
     Drawn, Handover, HandoverFields, HandoverStep, OldSet, Renewal, Succession, SuccessionFields,
     handover_digest, replace_secrets_kind,

@@ -150,13 +150,13 @@ impl BackupJobs {
         let (is_on_member, is_shared) = (self.is_on_member(job), self.shared.contains(&id));
         let all = &mut self.later.0.planned;
         if look.is_some() && all.len() < BACKUP_JOBS_MAX {
-            all.entry(id).or_insert_with(|| PlannedRepository::new(job));
+            all.entry(id).or_default();
         }
         if let Some(planned) = all.get_mut(&id) {
             planned.is_on_member = is_on_member;
             planned.is_shared |= is_shared;
             if let Some(look) = look {
-                planned.note(job, look, now);
+                planned.note((&job.place, &job.machine), look, now);
             }
         }
     }

@@ -12,7 +12,7 @@ pub use copy::{Copy, CopyKind, CopyStatus, Statement};
 pub use exports::{Exported, Recipient};
 pub use jobs::{BackupJob, BackupJobs};
 pub use place::{Destination, Leftover, Place, PlaceKind, RepositoryErasure, Retention};
-pub use planned::{Look, PlannedRepository};
+pub use planned::{Backup, Look, PlannedRepository};
 
 use crate::codec::Later;
 use crate::ids::{KeyId, PlaceId, TimeMs};

@@ -2,12 +2,20 @@
 //! somebody gives it up (docs/adr/0087).
 
 use super::is_plain;
-use super::jobs::BackupJob;
 use crate::codec::Later;
-use crate::custody::Backup;
-use crate::ids::TimeMs;
+use crate::ids::{LogIndex, SetId, TimeMs};
 use crate::limits::PLACE_NAME_BYTES_MAX;
 use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Backup {
+    /// The last entry of the log that the state has applied.
+    pub index: LogIndex,
+    pub time: TimeMs,
+    /// Only these shares unseal a cluster that is restored from the backup.
+    pub set: SetId,
+    pub later: Later<()>,
+}
 
 /// What a job has seen in its repository.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,7 +33,7 @@ pub struct Look {
     pub later: Later<()>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannedRepository {
     /// For people.
     pub name: String,
@@ -45,19 +53,8 @@ impl Look {
 }
 
 impl PlannedRepository {
-    pub(super) fn new(job: &BackupJob) -> Self {
-        Self {
-            name: job.place.clone(),
-            machine: job.machine.clone(),
-            is_on_member: job.is_on_member,
-            is_shared: false,
-            look: Look::default(),
-            later: Later::default(),
-        }
-    }
-
     /// Takes a job's look, unless it was overtaken on its way. Recorded time may have been set back, so no date stays in the future.
-    pub(super) fn note(&mut self, job: &BackupJob, mut look: Look, now: TimeMs) {
+    pub(super) fn note(&mut self, (name, machine): (&str, &str), mut look: Look, now: TimeMs) {
         if look.at < self.look.at && self.look.at <= now {
             return;
         }
@@ -66,7 +63,7 @@ impl PlannedRepository {
             let same = self.look.newest.filter(|known| known.index == newest.index);
             newest.time = same.unwrap_or(*newest).time.min(now);
         }
-        (self.name, self.machine) = (job.place.clone(), job.machine.clone());
+        (self.name, self.machine) = (name.to_owned(), machine.to_owned());
         self.look = look;
     }
 

@@ -4,7 +4,7 @@ use crate::golden::values::{CUSTODIANS, PROOF, by, custody, key_name, principal,
 use conclave_core::audit::Reach;
 use conclave_core::custody::{Backup, BackupStep, Drawn, HandoverKind, HandoverStep};
 use conclave_core::members::{Addresses, Goal, Member, MemberChange, Moved};
-use conclave_core::places::{BackupJob, Destination, Leftover, RepositoryErasure};
+use conclave_core::places::{BackupJob, Destination, Leftover, Look, RepositoryErasure, Retention};
 use conclave_core::refusal::{HandoverRefusal, MemberRefusal};
 use conclave_core::{
     Actor, Body, Change, Command, DiskId, JobId, KekNumber, KeyId, KeyName, Later, LogIndex,
@@ -25,6 +25,45 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
         .chain(crate::golden::rules::logins())
         .chain([("confirm-archive", write(250, Actor::Node, archived))])
         .collect()
+}
+
+pub(crate) fn planned_repositories() -> [(&'static str, Command); 3] {
+    let to = Destination {
+        name: "s3://backups/kms".to_owned(),
+        repository: Some(PlaceId([7; 16])),
+        has_older_backups: true,
+        later: Later::default(),
+    };
+    let look = Look {
+        location: to.name.clone(),
+        at: TimeMs(7_000),
+        newest: Some(Backup::default()),
+        undo_ms: 5_000,
+        ..Look::default()
+    };
+    let job = Box::new(BackupJob {
+        repository: to.repository,
+        later: Later(Some(look)),
+        ..BackupJob::default()
+    });
+    let erased = RepositoryErasure {
+        repository: to.clone(),
+        through: Revision(90),
+        left: Vec::new(),
+        later: Later(Retention {
+            oldest_records: 3,
+            observed_at: TimeMs(7_000),
+            is_unknown: true,
+            is_erasing: true,
+        }),
+    };
+    let step = |step| write(252, by("root"), Change::Backup(step));
+    let id = JobId([8; 16]);
+    [
+        ("look", Command::new(NodeId(2), Body::BackupJob { id, job })),
+        ("dated-erasure", step(BackupStep::Erased(Box::new(erased)))),
+        ("give-up", step(BackupStep::GiveUp(Box::new(to)))),
+    ]
 }
 
 pub(crate) fn backup_jobs() -> [(&'static str, Command); 4] {

@@ -78,6 +78,19 @@ fn a_move_and_the_seat_that_it_leaves_are_written_as_before() {
 }
 
 #[test]
+fn the_commands_for_planned_repositories_are_written_as_before_and_need_level_5() {
+    let all = cluster::planned_repositories();
+    let written = (all.each_ref()).map(|(name, command)| ((*name).to_owned(), command.encode()));
+    for (bytes, (_, command)) in golden("planned-repositories.txt", &written)
+        .into_iter()
+        .zip(all)
+    {
+        assert_eq!(command.since().number(), 5);
+        assert_eq!(Command::decode(&bytes), Ok(command));
+    }
+}
+
+#[test]
 fn the_commands_of_backup_jobs_are_written_as_before() {
     let all = cluster::backup_jobs();
     let written = all

@@ -2,10 +2,11 @@
 
 use crate::incidents::cluster::{CUSTODIANS, Cluster, DAY, PROOF, create, key, who, wrapped};
 use conclave_core::custody::{Backup, BackupStep, Drawn, HandoverKind, HandoverStep};
+use conclave_core::places::{BackupJob, Destination, Look};
 use conclave_core::refusal::HandoverRefusal;
 use conclave_core::{
-    Change, Custodian, Generation, KekNumber, LogIndex, Refusal, Revision, SetId, TimeMs,
-    VersionNumber, Wrapped,
+    Body, Change, Custodian, Generation, JobId, KekNumber, Later, LogIndex, PlaceId, Refusal,
+    Revision, SetId, TimeMs, VersionNumber, Wrapped,
 };
 
 pub(crate) const ID: SetId = SetId([9; 16]);
@@ -223,6 +224,51 @@ fn a_custodian_counts_for_a_year_unless_lost() {
     assert!(!counts(&cluster, 0));
     cluster.confirm(cluster.state.custody().unwrap().set);
     assert!(counts(&cluster, 0));
+}
+
+#[test]
+fn old_shares_stay_for_a_planned_repository_until_an_administrator_gives_it_up() {
+    let mut cluster = drawn();
+    let (old, repository) = (cluster.state.custody().unwrap().set, Some(PlaceId([7; 16])));
+    let backup = |set| Backup {
+        set,
+        ..Backup::default()
+    };
+    let look = Look {
+        newest: Some(backup(old)),
+        ..Look::default()
+    };
+    let job = Box::new(BackupJob {
+        repository,
+        lease_ms: 1_000,
+        later: Later(Some(look)),
+        ..BackupJob::default()
+    });
+    cluster.apply(Body::BackupJob {
+        id: JobId([1; 16]),
+        job,
+    });
+    for name in NEW {
+        cluster.must(name, confirm_share());
+    }
+    cluster.must("root", Change::Backup(BackupStep::Confirm(backup(ID))));
+    assert_eq!(cluster.reloaded(), cluster.state);
+    let discard = || Change::Handover(HandoverStep::Discard { set: old });
+    assert_eq!(
+        cluster.write("emil", discard()),
+        Err(HandoverRefusal::BackupNeedsSet.into())
+    );
+
+    let give_up = Change::Backup(BackupStep::GiveUp(Box::new(Destination {
+        name: "s3://backups".to_owned(),
+        repository,
+        has_older_backups: true,
+        later: Later::default(),
+    })));
+    assert!(cluster.write("emil", give_up.clone()).is_err());
+    cluster.must("root", give_up);
+    assert_eq!(cluster.reloaded(), cluster.state);
+    cluster.must("emil", discard());
 }
 
 #[test]

@@ -1,10 +1,9 @@
-//! The calls of `ClusterService` for backup jobs: their identity, their turns, and their erasures (docs/adr/0073 and 0074).
+//! The calls of `ClusterService` for backup jobs: their turns, their looks and their erasures (docs/adr/0073, 0074 and 0087).
 
 use super::ClusterApi;
 use crate::callers::Caller;
 use crate::commit::commit;
 use crate::error::ServiceError;
-use crate::limits::BACKUP_IDENTITY_SETS_MAX;
 use crate::time::time_ms;
 use conclave_backup::Manifest;
 use conclave_core::custody::BackupStep;
@@ -17,34 +16,9 @@ use conclave_core::{
     Body, Change, Command, Feature, JobId, Later, Outcome, Permission, PlaceId, Revision, State,
     Target,
 };
-use conclave_keystore::{LogToSign, exits};
 use conclave_proto::v1 as wire;
 
 impl ClusterApi {
-    pub(super) async fn get_backup_identity(
-        &self,
-        caller: &Caller,
-        _: wire::GetBackupIdentityRequest,
-    ) -> Result<wire::BackupIdentity, ServiceError> {
-        let (context, change) = (&self.0, Change::Backup(BackupStep::ReadIdentity));
-        context.authorise(caller, &change).await?;
-        let replica = context.replica.get()?;
-        let keys = context.signer(&replica, caller.deadline).await?;
-        context.write_here(caller, change).await?;
-        let (log, sets) = replica.with_state(|state| {
-            let old = state.custodians().succession().old_sets.iter().rev();
-            let old = old.filter(|it| !it.is_abandoned).map(|it| it.set);
-            let all = state.custody().map(|it| it.set).into_iter().chain(old);
-            let sets: Vec<_> = all.take(BACKUP_IDENTITY_SETS_MAX).collect();
-            (LogToSign::of(state), sets)
-        });
-        keys.check_audit_key(&log)?;
-        Ok(wire::BackupIdentity {
-            set_id: sets.first().ok_or(ServiceError::NoCustody)?.0.into(),
-            identities: exits::backup_identities(&keys, &sets).expose().to_vec(),
-        })
-    }
-
     pub(super) async fn report_backup_job(
         &self,
         caller: &Caller,

@@ -1,6 +1,7 @@
 //! `ClusterService`: the nodes, their status, and the level of the cluster.
 
 mod backup;
+mod backup_identity;
 mod backup_jobs;
 mod certificates;
 mod members;
