@@ -16,6 +16,7 @@ mod invariants;
 mod plan;
 pub mod planted;
 mod runner;
+pub mod storage_contract;
 mod workloads;
 mod world;
 

@@ -18,6 +18,7 @@ pub(crate) mod nodes_go_on;
 pub(crate) mod old_nodes_can_read;
 pub(crate) mod peers_speak_for_themselves;
 pub(crate) mod regions;
+pub(crate) mod repository;
 pub(crate) mod restores_keep_what_ended;
 pub(crate) mod restores_keep_what_opened;
 pub(crate) mod rewraps_come_to_an_end;

@@ -1,16 +1,21 @@
 //! No procedure loses a share (P2). Whatever the people did, each custodian who has confirmed a share that is still needed has its file,
-//! and an identity that opens it. Needed are the set that unseals now, the set of a handover, and the set of the newest backup.
+//! and an identity that opens it. Needed are the set that unseals now, the set of a handover, the set of the newest backup, and the
+//! latest set that each planned repository has had a backup for.
 
 use super::broken;
 use crate::world::folders::Folders;
 use conclave_checker::invariants::Violation;
-use conclave_core::{PrincipalName, SetId, State};
+use conclave_core::custody::OldSet;
+use conclave_core::{PlaceId, PrincipalName, SetId, State};
+use std::collections::BTreeMap;
 
 #[derive(Default)]
 pub(crate) struct NeededShares {
-    /// The last set that had a confirmed backup while it unsealed. A backup that is confirmed only after a handover comes too late to
-    /// stop a custodian.
+    /// The last set that had a confirmed backup while it unsealed. A backup outside the planned repositories that is confirmed only
+    /// after a handover comes too late to stop a custodian.
     backed_up: Option<SetId>,
+    /// For each planned repository, the latest set. A lost mount or a rollback does not take it back.
+    planned: BTreeMap<PlaceId, SetId>,
 }
 
 impl NeededShares {
@@ -56,6 +61,30 @@ impl NeededShares {
                 has(name, old.set, "the newest backup")?;
             }
         }
+        self.follow_planned(state);
+        let is_planned = |old: &&OldSet| self.planned.values().any(|set| *set == old.set);
+        for old in succession.old_sets.iter().filter(is_planned) {
+            for name in old.discarded.keys() {
+                has(name, old.set, "a planned repository")?;
+            }
+        }
         Ok(())
+    }
+
+    fn follow_planned(&mut self, state: &State) {
+        let (planned, old_sets) = (
+            state.places().jobs().planned(),
+            &state.custodians().succession().old_sets,
+        );
+        self.planned.retain(|id, _| planned.contains_key(id));
+        for (id, repository) in planned {
+            if let Some(newest) = repository.look.newest {
+                let latest = self.planned.entry(*id).or_insert(newest.set);
+                *latest = std::cmp::max_by_key(*latest, newest.set, |set| {
+                    let index = old_sets.iter().position(|old| old.set == *set);
+                    index.unwrap_or(old_sets.len())
+                });
+            }
+        }
     }
 }

@@ -1,7 +1,8 @@
 //! Draws a plan. Most choices share one stream, so one more draw here changes every seed.
 
 use super::{
-    A_DAY, Act, Disks, FaultName, HEALING, HOURS, Leap, Plan, Profile, RaftTimes, Stream, Wish, rng,
+    A_DAY, Act, Disks, FaultName, HEALING, HOURS, Leap, MINUTES, Plan, Profile, RaftTimes, Stream,
+    Wish, rng,
 };
 use conclave_checker::calls::worker::{Kind, kinds};
 use conclave_core::Level;
@@ -39,10 +40,42 @@ impl Plan {
     /// `pool` has the names of the faults from which the seed chooses.
     pub(crate) fn draw(wish: &Wish, pool: &[&'static str]) -> Self {
         let plan = Self::draw_near(wish, pool);
-        if wish.profile == Profile::Far {
-            plan.far_apart()
-        } else {
-            plan
+        match wish.profile {
+            Profile::Far => plan.far_apart(),
+            Profile::Backups => plan.for_backups(),
+            Profile::Drawn
+            | Profile::Calm
+            | Profile::Everything
+            | Profile::Regions
+            | Profile::Pair => plan,
+        }
+    }
+
+    /// Few calls, few faults and long ticks make a simulated minute cheap.
+    fn for_backups(self) -> Self {
+        let rng = &mut rng(self.seed, Stream::Named("profile backups"));
+        let (mut leaps, mut at) = (Vec::new(), Duration::ZERO);
+        while at < self.healing_from() {
+            at += millis(rng, 20_000..=100_000);
+            let by = pick(rng, &[(MINUTES, 2), (HOURS, 1), (A_DAY, 3)]);
+            leaps.push(Leap { at, by });
+        }
+        Self {
+            nodes: 3,
+            founders: 3,
+            acts: Vec::new(),
+            has_handovers: rng.random(),
+            has_officers: false,
+            has_disaster: true,
+            tick: Duration::from_millis(10),
+            disks: Disks::Memory,
+            clients: 1,
+            pause: Duration::from_secs(3),
+            faults_from: Duration::from_secs(10),
+            fault_every: millis(rng, 15_000..=60_000),
+            leaps,
+            upgrades: Vec::new(),
+            ..self
         }
     }
 
@@ -86,6 +119,7 @@ impl Plan {
         let custodians = rng.random_range(2..=5);
         Self {
             seed: wish.seed,
+            profile: wish.profile,
             length: wish.length,
             nodes,
             founders,
@@ -236,7 +270,7 @@ fn draw_faults(
     let mut kinds: Vec<usize> = (0..pool.len()).collect();
     kinds.shuffle(rng);
     let count = match profile {
-        Profile::Drawn => rng.random_range(kinds.len() / 3..=kinds.len()),
+        Profile::Drawn | Profile::Backups => rng.random_range(kinds.len() / 3..=kinds.len()),
         Profile::Calm | Profile::Regions | Profile::Pair | Profile::Far => 0,
         Profile::Everything => kinds.len(),
     };

@@ -5,10 +5,12 @@
 
 mod acts;
 mod draw;
+mod schedule;
 mod streams;
 mod wish;
 
 pub(crate) use acts::Act;
+pub(crate) use schedule::{Schedule, StoreKind};
 pub(crate) use streams::{Stream, rng};
 pub use wish::{Disks, Profile, Wish};
 
@@ -23,6 +25,9 @@ pub(crate) const HEALING_WORK: Duration = Duration::from_secs(17);
 /// How soon after the last fault the cluster must serve again.
 pub(crate) const SERVICE_WITHIN: Duration = Duration::from_secs(10);
 
+/// Longer than new keys may lack a backup.
+pub(crate) const MINUTES: Duration = Duration::from_secs(15 * 60);
+
 /// Longer than the workload's rotation period.
 pub(crate) const HOURS: Duration = Duration::from_secs(2 * 3_600);
 
@@ -34,6 +39,7 @@ pub(crate) const A_DAY: Duration = Duration::from_secs(86_400 + 180);
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) seed: u64,
+    pub(crate) profile: Profile,
     /// Simulated time, including the phase without faults.
     pub(crate) length: Duration,
     /// All machines, including those for members that come later.
@@ -121,7 +127,7 @@ impl Plan {
 
     /// Whether nodes have a console, and a tenant works with passkeys, clouds and the states of data keys.
     pub(crate) fn has_tenant(&self) -> bool {
-        self.seed % 8 == 5
+        self.seed % 8 == 5 && self.profile != Profile::Backups
     }
 
     /// Whether a cut link refuses connections, as some firewalls do. Followers then end the lease of a leader that still runs.

@@ -58,6 +58,8 @@ pub enum Profile {
     Pair,
     /// Members that are 300 to 400 ms apart, with the `[raft]` settings of the manual, and without faults.
     Far,
+    /// A small and quiet cluster, whose clocks leap often, with all that can happen to a repository of backups.
+    Backups,
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use super::report::Report;
 use crate::faults::CLOCK_JUMP;
 use crate::faults::nemesis::Nemesis;
 use crate::invariants::needed_shares_are_kept::NeededShares;
+use crate::invariants::repository::Repository;
 use crate::invariants::watch::Watch;
 use crate::invariants::{nodes_go_on, peers_speak_for_themselves, time_is_of_most_clocks};
 use crate::plan::{A_DAY, HEALING_WORK, Plan, Wish};
@@ -15,6 +16,7 @@ use crate::world::hosts::{CLIENT_HOSTS, build, client_host, host, set_distance};
 use crate::world::machine::Machine;
 use crate::world::scratch::Scratch;
 use crate::world::shared::Shared;
+use crate::world::store::Shelf;
 use crate::world::time::right_time;
 use crate::world::trace::Trace;
 use crate::{faults, workloads};
@@ -38,6 +40,7 @@ pub(super) struct Run {
     pub(super) shared: Shared,
     pub(super) watch: Watch,
     pub(super) shares: NeededShares,
+    pub(super) repository: Repository,
     pub(super) nemesis: Nemesis,
     pub(super) healing_since: Option<Duration>,
     pub(super) has_epilogue: bool,
@@ -70,7 +73,7 @@ pub(super) fn simulate(wish: &Wish, trace: &Trace, freeze: fn(Duration)) -> Repo
     }
     // The report comes before the hosts end, so that nothing holds a node when its runtime ends.
     let report = run.report(at, violations);
-    for machine in &run.shared.machines {
+    for machine in run.shared.machines.iter().chain(&run.shared.rehearsal) {
         machine.forget_node();
         sim.crash(host(machine.id).as_str());
     }
@@ -85,6 +88,7 @@ impl Run {
         Self {
             watch: Watch::new(&shared.machines, trace.clone()),
             shares: NeededShares::default(),
+            repository: Repository::new(Shelf::new(&scratch.store("shelf"))),
             nemesis: Nemesis::new(wish, &shared),
             plan: Arc::clone(plan),
             shared,
@@ -102,6 +106,15 @@ impl Run {
                 let machine = machine.clone();
                 async move {
                     machine.live().await;
+                    Ok(())
+                }
+            });
+        }
+        if let Some(machine) = self.shared.rehearsal.clone() {
+            sim.host(host(machine.id), move || {
+                let machine = machine.clone();
+                async move {
+                    machine.live_when_used().await;
                     Ok(())
                 }
             });
@@ -156,13 +169,30 @@ impl Run {
         if *self.shared.members.lock() != *members {
             self.shared.members.lock().clone_from(members);
         }
-        if sim.elapsed().as_secs() > at.as_secs() {
+        let is_new_second = sim.elapsed().as_secs() > at.as_secs();
+        if self.plan.has_disaster {
+            self.watch_store(at, is_new_second)?;
+        }
+        if is_new_second {
             self.shares
                 .check(self.watch.ledger.committed(), &self.shared.folders)?;
         }
         let recorded = self.watch.ledger.committed().time();
         let most = self.plan.skew_max.max(CLOCK_JUMP);
         time_is_of_most_clocks::check(recorded, right_time(at + self.ahead(at)), most)
+    }
+
+    fn watch_store(&mut self, at: Duration, is_new_second: bool) -> Result<(), Violation> {
+        let shared = &self.shared;
+        for (what, detail) in std::mem::take(&mut shared.store.lock().events) {
+            shared.count(what);
+            shared.trace.line(at, &format!("store: {what} {detail}"));
+        }
+        let replicas = shared.machines.iter().filter_map(Machine::replica);
+        for time in replicas.filter_map(|replica| replica.time()) {
+            shared.times.lock().note(at, time);
+        }
+        (self.repository).check(shared, &self.watch.ledger, is_new_second)
     }
 
     /// Orders one upgraded node after the other to use a command of the next level.
@@ -196,9 +226,11 @@ impl Run {
             let text = format!("all clocks leap by {} s", leap.by.as_secs());
             self.shared.trace.line(at, &text);
         }
-        for machine in &self.shared.machines {
-            machine.set_clock(right_time(at + self.ahead(at)));
+        let right = right_time(at + self.ahead(at));
+        for machine in self.shared.machines.iter().chain(&self.shared.rehearsal) {
+            machine.set_clock(right);
         }
+        self.shared.store.step(at, right);
     }
 
     /// How far all clocks have leapt.

@@ -64,7 +64,8 @@ impl Run {
         let mut rng = rng(self.plan.seed, Stream::Disaster);
         // The plan has used the first number.
         rng.next_u64();
-        let Some(recovery) = self.remains(machines, &mut rng)? else {
+        let backups = self.repository.taken(&self.shared, &self.watch.ledger)?;
+        let Some(recovery) = self.remains(machines, &backups, &mut rng)? else {
             return Ok(());
         };
         let kind = if recovery.backup.is_some() {
@@ -119,7 +120,12 @@ impl Run {
     }
 
     /// `None` if no node can sign a checkpoint at this moment.
-    fn remains(&self, machines: &[Machine; 3], rng: &mut ChaCha8Rng) -> Result<Option<Recovery>> {
+    fn remains(
+        &self,
+        machines: &[Machine; 3],
+        backups: &[Vec<v1::BackupPiece>],
+        rng: &mut ChaCha8Rng,
+    ) -> Result<Option<Recovery>> {
         let old = self.watch.ledger.committed().clone();
         let Some(keys) = old.custodians().audit_keys() else {
             return Ok(None);
@@ -136,9 +142,8 @@ impl Run {
             return Ok(None);
         };
         trust.add_checkpoint(&checkpoint)?;
-        let backups = self.shared.backups.lock();
         let mut indexed = Vec::new();
-        for backup in backups.iter() {
+        for backup in backups {
             let verified = Verified::backup(pieces(backup), &trust, &mut |_| Ok(()))?;
             restores_keep_what_ended::check_backup(&verified, &self.watch.ledger)?;
             indexed.push((verified, backup));

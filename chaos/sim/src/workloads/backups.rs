@@ -2,9 +2,9 @@
 
 use crate::invariants::destroyed_is_erased::Material;
 use anyhow::{Result, ensure};
-use conclave_backup::{Erasure, Pieces, Verified};
+use conclave_backup::{Clocks, Destroyed, Listing, Pieces, Verified};
 use conclave_client::{Client, v1};
-use conclave_core::Level;
+use conclave_core::{Level, Revision};
 
 /// `None` if the stream breaks.
 pub(crate) async fn read_backup(
@@ -32,8 +32,14 @@ pub(crate) fn erase(
     newest: &Verified,
     materials: &[Material],
 ) -> Result<Option<Vec<v1::BackupPiece>>> {
-    let erasure = Erasure::after(newest, 0).filter(|_| read.state.level() >= Level::FOURTH);
-    let Some(erasure) = erasure else {
+    let destroyed = Destroyed::of(newest);
+    let (cluster, machine) = (newest.state.time(), newest.state.time());
+    let erasure = destroyed.due(
+        (Clocks { cluster, machine }, 0),
+        Revision(0),
+        &Listing::default(),
+    );
+    let Some(erasure) = erasure.filter(|_| read.state.level() >= Level::FOURTH) else {
         return Ok(None);
     };
     let records = read.state.audit().size();

@@ -8,7 +8,7 @@ mod person;
 pub(crate) mod recovery;
 pub(crate) mod regions;
 
-use crate::plan::{Stream, Wish, rng};
+use crate::plan::{Profile, Stream, Wish, rng};
 use crate::world::hosts::CLIENT_HOSTS;
 use crate::world::shared::Shared;
 use futures::FutureExt as _;
@@ -62,7 +62,17 @@ pub(crate) fn on_host(host: u64, shared: &Shared, wish: &Wish) -> Vec<Task> {
     let numbers = (0..shared.plan.clients).filter(|number| number % CLIENT_HOSTS == host);
     let clients = numbers.map(|number| key_users::run(shared.clone(), number).boxed_local());
     let mut tasks: Vec<Task> = clients.collect();
-    for (_, stream, start) in FIXED.iter().filter(|(own, ..)| *own == host) {
+    let is_wanted = |stream: &Stream| {
+        let is_needed = matches!(
+            stream,
+            Stream::Custodians | Stream::Prober | Stream::Backups
+        );
+        is_needed || wish.profile != Profile::Backups
+    };
+    for (_, stream, start) in FIXED
+        .iter()
+        .filter(|(own, stream, _)| *own == host && is_wanted(stream))
+    {
         tasks.push(start(shared.clone(), rng(wish.seed, *stream)));
     }
     for (name, start) in OPTIONAL.iter().filter(|_| host == CLIENT_HOSTS - 1) {

@@ -269,7 +269,7 @@ fn planned_id(machine: u64) -> NodeId {
     NodeId(10_000_000_000 + machine)
 }
 
-fn member(id: u64) -> Member {
+pub(super) fn member(id: u64) -> Member {
     Member {
         name: host(id),
         api: api(id),

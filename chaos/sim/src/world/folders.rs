@@ -1,9 +1,10 @@
 //! The folders of a cluster's people. The real procedures keep identities, shares and pins there, in real files.
 
-use conclave_core::sha256;
+use conclave_backup::Identity;
+use conclave_core::{Custody, sha256};
 use conclave_crypto::{ShareFile, decrypt_with, recipient_of, share};
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -66,6 +67,19 @@ impl Folders {
             })
         };
         shares.iter().filter_map(open).collect()
+    }
+
+    /// Returns the shares that anybody can open now.
+    pub(crate) fn held(&self) -> Vec<Kept> {
+        let entries = fs::read_dir(&self.root).into_iter().flatten().flatten();
+        let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+        let names: BTreeSet<_> = names.filter(|name| name != "safe").collect();
+        names.iter().flat_map(|name| self.shares(name)).collect()
+    }
+
+    /// Returns all identities that have ever opened a share.
+    pub(crate) fn identity_in_safe(&self) -> Identity {
+        identity_of(&self.found.lock().safe)
     }
 
     pub(crate) fn share_of(&self, name: &str, set: &[u8]) -> Option<Kept> {
@@ -137,6 +151,22 @@ impl Folders {
         let hashes = [encrypted, identity].map(sha256);
         tried.entry(hashes).or_insert_with(decrypt).clone()
     }
+}
+
+/// Returns the identities of all these shares together.
+pub(crate) fn identity_of(shares: &[Kept]) -> Identity {
+    let read = |kept: &Kept| fs::read_to_string(&kept.identity).ok();
+    let texts: BTreeSet<_> = shares.iter().filter_map(read).collect();
+    Identity::of(&Vec::from_iter(texts).join("\n")).unwrap_or_default()
+}
+
+/// Returns whether enough of these shares are of this custody.
+pub(crate) fn unseal(shares: &[Kept], custody: &Custody) -> bool {
+    let of_set = shares
+        .iter()
+        .filter(|kept| kept.is_of(custody.set.as_bytes()));
+    let holders: BTreeSet<_> = of_set.map(|kept| &kept.opened.custodian).collect();
+    holders.len() >= custody.threshold.into()
 }
 
 /// Reads the files whose names begin with `kind`, in the order of their names.

@@ -14,6 +14,7 @@ pub(crate) mod orders;
 pub(crate) mod regions;
 pub(crate) mod scratch;
 pub(crate) mod shared;
+pub(crate) mod store;
 pub(crate) mod time;
 pub(crate) mod trace;
 pub(crate) mod wires;

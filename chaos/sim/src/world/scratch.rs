@@ -38,6 +38,11 @@ impl Scratch {
         self.0.join(format!("people-{cluster}"))
     }
 
+    /// Returns the directory for a part of the simulated store.
+    pub(crate) fn store(&self, part: &str) -> PathBuf {
+        self.0.join(format!("store-{part}"))
+    }
+
     pub(crate) fn node(&self, id: u64) -> PathBuf {
         self.0.join(format!("node-{id}"))
     }

@@ -8,14 +8,16 @@ use super::hosts::{api, host};
 use super::machine::Machine;
 use super::network::SimNetwork;
 use super::scratch::Scratch;
+use super::store::Store;
+use super::time::Timeline;
 use super::trace::Trace;
 use super::wires::Wires;
-use crate::plan::{Disks, Plan};
+use crate::plan::{Disks, Plan, Profile, Schedule};
 use conclave_checker::history::Recorder;
 use conclave_client::v1::BackupPiece;
 use conclave_client::{Client, ClientConfig};
 use conclave_core::members::Members;
-use conclave_core::{NodeId, PrincipalName};
+use conclave_core::{NodeId, PrincipalName, TimeMs};
 use conclave_env::RemoteIdentity;
 use conclave_mem::MemEntropy;
 use parking_lot::Mutex;
@@ -26,6 +28,15 @@ use std::time::Duration;
 
 /// The only key whose policy deactivates old versions. The workload `lent_keys` has it, and the checks of a restore allow for it.
 pub(crate) const REWRAPPED_KEY: &str = "loans/own";
+
+/// A status without a warning.
+#[derive(Clone, Copy)]
+pub(crate) struct AllRight {
+    /// The last entry that its node had applied.
+    pub(crate) applied: u64,
+    /// By the node's clock, unless this is ahead.
+    pub(crate) now: TimeMs,
+}
 
 /// Clones are the same record.
 #[derive(Clone)]
@@ -49,7 +60,14 @@ pub(crate) struct Shared {
     pub(crate) forgeries: Forgeries,
     /// By the committed log.
     pub(crate) members: Arc<Mutex<Members>>,
-    pub(crate) backups: Arc<Mutex<Vec<Vec<BackupPiece>>>>,
+    pub(crate) schedule: Schedule,
+    /// Has the repository of the backup jobs.
+    pub(crate) store: Store,
+    /// The last one, until the invariants have judged it.
+    pub(crate) all_right: Arc<Mutex<Option<AllRight>>>,
+    pub(crate) times: Arc<Mutex<Timeline>>,
+    /// The spare machine on which people practise a restore, if they do.
+    pub(crate) rehearsal: Option<Machine>,
     /// A backup from the end of the run. It knows the destructions that an erasure takes out of the others.
     pub(crate) last_backup: Arc<Mutex<Option<Vec<BackupPiece>>>>,
     /// The machines whose nodes have not answered the prober's use yet.
@@ -62,10 +80,15 @@ pub(crate) struct Shared {
 impl Shared {
     pub(crate) fn new(plan: &Arc<Plan>, trace: &Trace, scratch: &Scratch) -> Self {
         let folders = Folders::new(scratch.people("cluster"));
+        let schedule = Schedule::draw(plan);
+        let store = Store::new(schedule.store, "backups", scratch.store("drafts"));
         let scratch = (plan.disks == Disks::RocksDb).then_some(scratch);
         // RocksDB gives its databases random names, which are in the files of a checkpoint.
         let wires = Wires::new(plan, scratch.is_none());
         let machines = (1..=plan.nodes).map(|id| Machine::new(plan, id, &wires, scratch));
+        // The three machines before it are for the disaster.
+        let rehearsal = (plan.profile == Profile::Backups && plan.seed.is_multiple_of(3))
+            .then(|| Machine::new(plan, plan.nodes + 4, &wires, None));
         let calls = trace.clone();
         Self {
             plan: Arc::clone(plan),
@@ -82,7 +105,11 @@ impl Shared {
             clients: Arc::default(),
             forgeries: Forgeries::default(),
             members: Arc::default(),
-            backups: Arc::default(),
+            schedule,
+            store,
+            all_right: Arc::default(),
+            times: Arc::default(),
+            rehearsal,
             last_backup: Arc::default(),
             unserved: Arc::default(),
             disk_refusals: Arc::default(),

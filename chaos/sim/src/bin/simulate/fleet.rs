@@ -54,7 +54,11 @@ pub(crate) fn run(options: &Options, jobs: &[Job]) -> Result<Summary> {
         .unwrap_or(1);
     let next = AtomicUsize::new(0);
     let is_stopped = AtomicBool::new(false);
-    let summary = Mutex::new(Summary::new(options.twice, options.every_operation));
+    let summary = Mutex::new(Summary::new(
+        options.profile.profile(),
+        options.twice,
+        options.every_operation,
+    ));
     let work = || {
         while !is_stopped.load(Ordering::Relaxed) {
             let place = next.fetch_add(1, Ordering::Relaxed);

@@ -85,6 +85,8 @@ enum World {
     Pair,
     /// Members that are far apart.
     Far,
+    /// A quiet cluster whose backup jobs meet a hostile store.
+    Backups,
 }
 
 impl World {
@@ -96,6 +98,7 @@ impl World {
             Self::Regions => Profile::Regions,
             Self::Pair => Profile::Pair,
             Self::Far => Profile::Far,
+            Self::Backups => Profile::Backups,
         }
     }
 
@@ -107,6 +110,7 @@ impl World {
             Self::Regions => "regions",
             Self::Pair => "pair",
             Self::Far => "far",
+            Self::Backups => "backups",
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Sums up the reports of many seeds for `simulate`.
 
-use conclave_sim::Report;
+use conclave_sim::{Profile, Report};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
@@ -91,7 +91,41 @@ const RARE: [&str; 79] = [
     "call refused for a nearly full disk",
 ];
 
+/// The same for the profile `backups`.
+const RARE_WITH_BACKUPS: [&str; 29] = [
+    "status all right with old keys",
+    "certificate says erased",
+    "backup searched for erased material",
+    "mistake undone",
+    "undo ended by the custodians",
+    "handover",
+    "backup by hand",
+    "single file confirmed",
+    "job of a restored copy",
+    "repository taken back",
+    "backup job killed in a write",
+    "draft left behind",
+    "write without an answer",
+    "late write arrived",
+    "repository rolled back",
+    "mirror copied back",
+    "mount lost",
+    "backup unreadable",
+    "backup undeletable",
+    "backup damaged",
+    "newest backup lost",
+    "unfinished copy left",
+    "unfinished upload aborted",
+    "hidden version deleted",
+    "versioning turned on",
+    "versions locked",
+    "versions not listed",
+    "backup of a second cluster",
+    "clock of the store wrong",
+];
+
 pub(crate) struct Summary {
+    profile: Profile,
     twice: bool,
     first: u64,
     last: u64,
@@ -113,8 +147,9 @@ pub(crate) struct Summary {
 }
 
 impl Summary {
-    pub(crate) fn new(twice: bool, every_operation: bool) -> Self {
+    pub(crate) fn new(profile: Profile, twice: bool, every_operation: bool) -> Self {
         Self {
+            profile,
             twice,
             first: u64::MAX,
             last: 0,
@@ -196,9 +231,17 @@ impl Summary {
         {
             return operations.collect();
         }
-        let kinds = conclave_sim::fault_names().map(str::to_owned);
+        let is_about_backups = self.profile == Profile::Backups;
+        let kinds = conclave_sim::fault_names()
+            .filter(|_| !is_about_backups)
+            .map(str::to_owned);
         let missed_kinds = kinds.filter(|kind| !self.seeds_by_fault.contains_key(kind));
-        let rare = RARE
+        let rare: &[&str] = if is_about_backups {
+            &RARE_WITH_BACKUPS
+        } else {
+            &RARE
+        };
+        let rare = rare
             .iter()
             .filter(|what| self.seen.get(**what).is_none_or(|count| *count == 0));
         missed_kinds

@@ -7,8 +7,9 @@ use bytes::Bytes;
 use conclave_core::audit::forgotten_by;
 use conclave_core::custody::HandoverStep;
 use conclave_core::{
-    AuditOutcome, AuditRecord, AuditTree, Body, Change, Command, ImportTarget, KeyId, KeyState,
-    NodeId, Outcome, Revision, RowChange, State, Table, Verdict, VersionNumber, Wrapped, Write,
+    AuditOperation as Op, AuditOutcome, AuditRecord, AuditTree, Body, Change, Command,
+    ImportTarget, KeyId, KeyState, NodeId, Outcome, Revision, RowChange, State, Table, Verdict,
+    VersionNumber, Wrapped, Write,
 };
 use conclave_raft::inspect::{LogContent, LogEntry, log_entry};
 use prost::Message as _;
@@ -41,6 +42,8 @@ pub(crate) struct Ledger {
     /// Wrapped key material that the cluster accepted.
     pub(crate) materials: Vec<Material>,
     pub(crate) forgotten: Vec<Forgotten>,
+    /// The records of the changes that only a restore takes back.
+    pub(crate) mistakes: Vec<AuditRecord>,
     pub(crate) traces: Traces,
     /// Personal data by the row of its record, with the seed of the command that brought it in.
     personal: BTreeMap<Vec<u8>, [Vec<u8>; 2]>,
@@ -84,6 +87,14 @@ fn accepted(command: &Bytes, outcome: &Outcome) -> Vec<Write> {
         }
         _ => Vec::new(),
     }
+}
+
+/// What the cluster ends by a policy is no mistake. But it carries out each destruction.
+fn is_mistake(record: &AuditRecord) -> bool {
+    let ends = [Op::DeactivateKey, Op::MarkKeyCompromised, Op::DeleteDataKey];
+    let is = |operation: Op| record.operation == operation.as_str();
+    record.outcome() == AuditOutcome::Allowed
+        && (is(Op::DestroyKey) || (ends.into_iter().any(is) && record.authentication != "node"))
 }
 
 /// The key material that a write brought in.
@@ -170,6 +181,8 @@ impl Ledger {
             .map(|leaf| AuditRecord::decode(leaf.as_slice()).map_err(|error| error.to_string()))
             .collect::<Result<Vec<_>, _>>()?;
         self.count_records(&records);
+        let mistakes = records.iter().filter(|record| is_mistake(record));
+        self.mistakes.extend(mistakes.cloned());
         let is_batch = matches!(outcome, Some(Outcome::Verdicts(_)));
         self.traces
             .note((index, applied), &self.reference, &records, is_batch);

@@ -2,8 +2,10 @@
 
 use super::NAMES;
 use super::careless::Careless;
+use crate::plan::Profile;
 use crate::workloads::person::{Employer, PATIENCE, Person};
 use crate::world::shared::Shared;
+use crate::world::time::elapsed;
 use conclave_admin::custody::status::is_unsealed;
 use conclave_client::v1::{self, CustodyStatus, SealState};
 use rand::seq::IteratorRandom as _;
@@ -13,6 +15,9 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::sleep;
+
+/// Pauses are so many times longer in a quiet cluster, where the looks would take most of a run's time.
+const QUIET_PAUSES: u32 = 4;
 
 pub(super) struct Board<'a> {
     pub(super) shared: &'a Shared,
@@ -109,7 +114,12 @@ impl<'a> Board<'a> {
         } else {
             rng.random_range(200..=1_000)
         };
-        sleep(Duration::from_millis(pause_ms)).await;
+        let (pause, plan) = (Duration::from_millis(pause_ms), &self.shared.plan);
+        if is_urgent || plan.profile != Profile::Backups {
+            return sleep(pause).await;
+        }
+        let until_hurry = plan.healing_from().saturating_sub(elapsed());
+        sleep((pause * QUIET_PAUSES).min(until_hurry).max(pause)).await;
     }
 
     fn is_watched(&self, machine: u64) -> bool {

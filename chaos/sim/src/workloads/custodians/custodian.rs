@@ -3,11 +3,11 @@
 
 use super::board::Board;
 use crate::workloads::commands::{IDENTITY, SHARE, naming};
-use crate::workloads::person::Person;
+use crate::workloads::person::{PATIENCE, Person};
 use conclave_admin::custody::progress;
 use conclave_admin::custody::sender::SendOptions;
-use conclave_client::v1::{CustodyStatus, Handover, HandoverKind, OldSet};
-use rand::Rng as _;
+use conclave_client::v1::{ClusterStatusRequest, CustodyStatus, Handover, HandoverKind, OldSet};
+use rand::{Rng as _, RngCore as _};
 use rand_chacha::ChaCha8Rng;
 use std::fs;
 
@@ -123,6 +123,7 @@ impl<'a> Custodian<'a> {
             }
         } else if let Some(old) = self.old_set(status)
             && self.has_leisure(10)
+            && self.are_repositories_current(status).await
         {
             if let Some(kept) = self.board.shared.folders.share_of(self.name, &old.set_id) {
                 fs::remove_file(kept.share)
@@ -131,6 +132,21 @@ impl<'a> Custodian<'a> {
             }
             self.person().discard(&old.set_id).await;
         }
+    }
+
+    /// Whether `conclave status` shows a backup for the present shares in each planned repository.
+    async fn are_repositories_current(&mut self, status: &CustodyStatus) -> bool {
+        let shared = self.board.shared;
+        if !shared.plan.has_disaster {
+            return true;
+        }
+        let client = shared.client(self.name, 0, self.rng.next_u64(), PATIENCE);
+        let answer = client.cluster_status(ClusterStatusRequest::default()).await;
+        let recovery = answer.ok().and_then(|answer| answer.recovery);
+        recovery.is_some_and(|recovery| {
+            let mut planned = recovery.repositories.iter();
+            planned.all(|repository| repository.backup_set_id == status.set_id)
+        })
     }
 
     /// Runs `custody unseal`, if a node needs this custodian's share.
