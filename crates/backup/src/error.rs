@@ -63,6 +63,29 @@ pub enum BackupError {
          Compare them with `conclave backup list`, and name the file that you want in place of the repository"
     )]
     TwoHistories(String, String),
+    /// The backup that a restore has chosen cannot be used.
+    #[error(
+        "{why}. The last good backup is {file}. To restore it, name this file in place of the repository. The report then shows what \
+         is lost"
+    )]
+    OlderIsGood { why: Box<Self>, file: String },
+    #[error(
+        "{0} is encrypted for another identity, and the repository has no .identity files. If this is a copy of a repository, copy these \
+         files, too. Otherwise give --identity the identity to which the backup was encrypted"
+    )]
+    NoIdentityFiles(String),
+    #[error(
+        "{0} is encrypted for another identity, and none of the repository's .identity files is for yours. Each rekey gives the \
+         custodians new identities, so you need one from the time of this backup: give --identity a file identity.txt.SET of any \
+         custodian. If this is a copy of a repository, check that it has all .identity files"
+    )]
+    NoOwnIdentityFile(String),
+    #[error(
+        "{0} is encrypted for another identity than those in your .identity file. So it is from after a rekey, of this cluster or of a \
+         rehearsal: use the identity that a custodian has got in that rekey. If this is a copy of a repository, check that it has all \
+         .identity files"
+    )]
+    LaterIdentity(String),
     #[error("the repository lacks segment {0} of the audit log")]
     SegmentMissing(u64),
 }

@@ -208,6 +208,45 @@ impl Report {
         self.last
     }
 
+    /// Returns the key and the version of the record that the restore goes back to. The version is 0 for a whole key.
+    pub fn mistake(&self) -> Option<(&str, u32)> {
+        let mut changes = self.changes.values().flatten();
+        let mistake = changes.find(|change| Some(change.record) == self.until)?;
+        Some((&mistake.key, mistake.version))
+    }
+
+    /// Returns whether the material of this version was erased from the backup.
+    pub fn is_erased(&self, key: &str, version: u32) -> bool {
+        self.erased.contains(&name(key, version))
+    }
+
+    /// Says which shares are missing, if the later records show that too few are left to unseal the restored cluster.
+    pub fn missing_shares(&self) -> Option<String> {
+        let Shares {
+            set,
+            threshold,
+            custodians,
+        } = self.shares.as_ref()?;
+        let detail = format!("set {set}");
+        let has_discarded = |custodian: &&str| {
+            self.changes.values().flatten().any(|change| {
+                change.operation == AuditOperation::DiscardShare
+                    && change.detail == detail
+                    && change.principal == *custodian
+            })
+        };
+        let gone: Vec<_> = (custodians.iter().map(String::as_str))
+            .filter(has_discarded)
+            .collect();
+        (custodians.len() - gone.len() < usize::from(*threshold)).then(|| {
+            format!(
+                "custodians have destroyed shares of the set {set} after a later rekey: {}. This backup needs {threshold} of its {} shares",
+                gone.join(", "),
+                custodians.len()
+            )
+        })
+    }
+
     fn of(&self, kind: Replayed) -> impl Iterator<Item = &Change> {
         self.changes.get(&kind).into_iter().flatten()
     }
@@ -252,8 +291,9 @@ impl Report {
             changes.any(|it| it.operation == operation)
         };
         let warning = "custodians have destroyed shares after a later rekey, perhaps those that the backup needs";
-        (has(AuditOperation::CompleteHandover) && has(AuditOperation::DiscardShare))
-            .then(|| warning.to_owned())
+        let is_in_doubt =
+            has(AuditOperation::CompleteHandover) && has(AuditOperation::DiscardShare);
+        (self.missing_shares()).or_else(|| is_in_doubt.then(|| warning.to_owned()))
     }
 
     pub(crate) fn for_audit_log(&self) -> Restore {
@@ -304,7 +344,7 @@ impl Report {
         };
         format!(
             "These destructions are scheduled. The old cluster may have carried them out or cancelled them. The new cluster \
-             carries them out when they are due, but gives you at least one day to cancel them:\n{}",
+             carries them out when they are due, but gives you at least one day for `conclave key cancel-destroy`:\n{}",
             list(self.scheduled.iter().map(line), is_whole)
         )
     }

@@ -39,12 +39,20 @@ impl Selection {
         };
         let records = wanted.records.iter().map(|location| find(location, None));
         let records = records.collect::<Result<Vec<_>, _>>()?;
-        let mistake = (wanted.undo.zip(wanted.location))
-            .map(|(key, location)| find_mistake(key, &find(location, Some(0))?, &records));
+        let mistake = wanted.undo.zip(wanted.location).map(|(key, location)| {
+            find_mistake(key, &find(location, Some(0))?, &records).or_else(|none| {
+                // Files that we cannot open seem to have no records.
+                find(location, None)?.check_identity(&trust)?;
+                Err(none)
+            })
+        });
         let until = wanted.until.or(mistake.transpose()?);
         let backup = wanted.location.map(|location| find(location, until));
         let backup = backup.transpose()?;
-        (backup.iter()).try_for_each(|backup| backup.check_one_history(&trust))?;
+        if let Some(backup) = &backup {
+            backup.check_identity(&trust)?;
+            backup.check_one_history(&trust)?;
+        }
         Ok(Self {
             backup,
             records,

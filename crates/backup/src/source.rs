@@ -9,7 +9,9 @@ use crate::listing::Listing;
 use crate::manifest::Manifest;
 use crate::names::{BACKUP, BackupName, RECORDS, is_part, numbers_in};
 use crate::repository::Repository;
-use crate::trust::Trust;
+use crate::trust::{Trust, tag};
+use conclave_crypto::CryptoError;
+use conclave_crypto::age_file::decrypting;
 use conclave_proto::v1::BackupPiece;
 use std::iter::once;
 use std::path::Path;
@@ -105,6 +107,43 @@ impl Source {
     ) -> Result<Verified, BackupError> {
         self.repository
             .verify((&self.listing, backup), trust, &self.identity)
+    }
+
+    /// Adds the newest older backup that verifies to an error about this one, if there is such a backup.
+    pub fn with_last_good(&self, why: BackupError, trust: &Trust) -> BackupError {
+        let mut older =
+            (self.listing.backups().rev()).filter(|backup| backup.name < self.name.as_str());
+        match older.find(|backup| self.verify_other(*backup, trust).is_ok()) {
+            Some(good) => BackupError::OlderIsGood {
+                why: Box::new(why),
+                file: self.place_of(good),
+            },
+            None => why,
+        }
+    }
+
+    /// Fails, with the cause, if this backup of a repository is encrypted for none of our identities. Other faults show when it is read.
+    pub(crate) fn check_identity(&self, trust: &Trust) -> Result<(), BackupError> {
+        let header = self.repository.age_header(&self.name).ok().flatten();
+        let is_closed = (self.identity.text().zip(header)).is_some_and(|(identity, header)| {
+            matches!(
+                decrypting(identity, header.as_slice()),
+                Err(CryptoError::AgeOtherRecipient)
+            )
+        });
+        if !is_closed || self.listing.newest().is_none() {
+            return Ok(());
+        }
+        let has_own_file = self.identity.recipients().any(|recipient| {
+            let prefix = format!("{}-{}-", self.listing.tag, tag(&recipient));
+            (self.listing.identity_files()).any(|file| file.name.starts_with(&prefix))
+        });
+        let cause = match (self.has_identity_files(), has_own_file) {
+            (false, _) => BackupError::NoIdentityFiles,
+            (true, false) => BackupError::NoOwnIdentityFile,
+            (true, true) => BackupError::LaterIdentity,
+        };
+        Err(self.with_last_good(cause(self.place()), trust))
     }
 
     /// Fails if we have chosen this backup, and the one before it is of another incarnation and has records that this one lacks. Only

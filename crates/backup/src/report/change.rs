@@ -9,11 +9,12 @@ use std::collections::BTreeMap;
 pub(crate) struct Change {
     pub(super) record: u64,
     pub(super) operation: String,
-    key: String,
-    version: u32,
+    pub(super) principal: String,
+    pub(super) key: String,
+    pub(super) version: u32,
     alias: String,
     data_key_id: Vec<u8>,
-    detail: String,
+    pub(super) detail: String,
     /// The added and the removed rules.
     rules: [Vec<String>; 2],
 }
@@ -23,6 +24,7 @@ impl Change {
         Self {
             record: record.sequence,
             operation: record.operation.clone(),
+            principal: record.principal.clone(),
             key: record.key.clone(),
             version: record.version,
             alias: record.alias.clone(),
