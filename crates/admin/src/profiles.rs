@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 const SETTINGS: &str = "profile.toml";
 /// When a command has last looked for the members, and then the endpoints that commands have added. A word each.
 const FOLLOWED: &str = "followed.txt";
+const PRACTICE: &str = "practice.txt";
 /// No profile's name begins with a dot.
 const DEFAULT: &str = "profiles/.default";
 
@@ -120,6 +121,16 @@ impl Enrolled {
 
     pub fn share(&self) -> PathBuf {
         self.0.join("share.age")
+    }
+
+    /// Returns whether this profile is for a practice of a restore. Its commands must not change the files of another profile.
+    pub fn is_practice(&self) -> bool {
+        self.0.join(PRACTICE).exists()
+    }
+
+    pub(crate) fn mark_as_practice(&self) -> Result<(), Error> {
+        let text = "This profile is for a practice of a restore. Delete it afterwards.\n";
+        Ok(replace(&self.0.join(PRACTICE), text)?)
     }
 }
 

@@ -29,5 +29,8 @@ pub use ledger::{Issued, Ledger, Plan, Stage};
 pub use node_request::certificate_request;
 pub use params::site_certificate;
 pub use register::worth_registering;
-pub use restore::{RestoreSource, RestoreTerms, Restoring};
+pub use restore::{
+    BeforeRestore, PlannerProfile, RestoreDetails, RestoreSource, RestoreTerms, Restoring,
+    UndoneKey,
+};
 pub use revocation_list::RevocationList;

@@ -8,6 +8,7 @@ use super::verifier_key;
 use crate::context::Context;
 use crate::error::Error;
 use conclave_backup::Identity;
+use conclave_core::{PrincipalName, SetId};
 use conclave_crypto::ShareFile;
 use std::path::PathBuf;
 
@@ -64,6 +65,14 @@ impl Custodian {
     /// Reads the verifier key that the custodian keeps beside their share.
     pub fn verifier_key(&self) -> Result<Option<String>, Error> {
         verifier_key::read(&self.verifier_key)
+    }
+
+    pub fn name(&self) -> &PrincipalName {
+        &self.share.custodian
+    }
+
+    pub fn set(&self) -> SetId {
+        self.share.set.set_id
     }
 
     pub fn sender(self, context: Context<'_>) -> Result<Sender<'_>, Error> {

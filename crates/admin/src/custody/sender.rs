@@ -11,6 +11,7 @@ use crate::dialog::Topic;
 use crate::error::Error;
 use crate::fleet::{self, Answer, Node};
 use crate::limits::DISCOVERY_MAX;
+use crate::profiles::Enrolled;
 use crate::text;
 use conclave_client::v1::{self, CustodyStatus};
 use conclave_client::{Client, ClientError};
@@ -77,8 +78,17 @@ impl<'a> Sender<'a> {
         path: &Path,
         trusted: &[String],
     ) -> Result<Self, Error> {
+        let known = match context.profile.enrolled().filter(Enrolled::is_practice) {
+            // The pins beside the share are production's. The share is real, so a practice enforces its own pins from the start.
+            Some(practice) => {
+                let mut known = KnownNodes::of(context, &share, &practice.share())?;
+                known.pins.get_or_insert_default();
+                known
+            }
+            None => KnownNodes::of(context, &share, path)?,
+        };
         Ok(Self {
-            known: KnownNodes::of(context, &share, path)?,
+            known,
             share,
             can_ask: context.dialog.can_ask(),
             context,

@@ -1,7 +1,7 @@
 //! The second half of a restore: admits nodes and people, gives the planner's share, and waits until the cluster is whole. Each look at
 //! the cluster decides the next step, so this can be repeated at any time.
 
-use super::{Restore, Restored};
+use super::{Restore, Restored, stored, undo};
 use crate::authority::Admitter;
 use crate::custody::sender::Sender;
 use crate::custody::{Custodian, unseal};
@@ -30,9 +30,22 @@ impl Restore {
         while let Some(missing) = self.step(&mut admitter, sender.as_mut(), context).await? {
             admitter.pause(&mut waiting, &missing).await?;
         }
+        // Before the first backup, for which we may wait longer than a scheduled destruction does.
+        let details = stored::details(&admitter.authority.ledger).cloned();
+        let mut left = Vec::new();
+        if let Some(key) = details.as_ref().and_then(|details| details.undone.as_ref()) {
+            let finishing = undo::finish(key, context);
+            left.extend(admitter.authority.release_during(finishing).await?);
+            if let Some(text) = left.first() {
+                context.dialog.warn(text);
+            }
+        }
+        while let Some(missing) = last_step(&mut admitter, context).await? {
+            admitter.pause(&mut waiting, &missing).await?;
+        }
         if lacks_repository(&admitter.authority.ledger) {
             context.dialog.warn(
-                "the restored cluster takes NO BACKUPS, because the repository stays the old cluster's. Unless this is a rehearsal, add \
+                "the restored cluster takes NO BACKUPS, because the repository stays the old cluster's. To write there, add \
                  --take-over to BACKUP_OPTIONS in /etc/conclave/backup.env on the nodes, and restart conclaved-backup",
             );
         }
@@ -50,6 +63,9 @@ impl Restore {
             endpoints: endpoints(&admitter.authority.ledger),
             authority: admitter.authority.dir().to_owned(),
             invited: invited.map(|(name, _)| name).collect(),
+            left,
+            loss: details.map(|details| details.loss),
+            practice: self.is_practice,
         })
     }
 
@@ -63,6 +79,7 @@ impl Restore {
         let visit = admitter.visit(context).await?;
         let authority = &mut admitter.authority;
         let ledger = authority.ledger.clone();
+        stored::check_cluster(&ledger)?;
         let failures = visit.failures(&ledger).join("\n  ");
         let absent =
             (!failures.is_empty()).then(|| format!("nodes to enrol and to run:\n  {failures}"));
@@ -80,11 +97,28 @@ impl Restore {
         if absent.is_some() {
             return Ok(absent);
         }
-        let network = Arc::new(authority.network()?);
-        let client = fleet::connect(endpoints(&ledger), network, STATUS_MAX)?;
-        let unfinished = unfinished(&client, &ledger).await;
+        let unfinished = unfinished(&connect(authority)?, &ledger).await;
         Ok(unfinished.unwrap_or_else(|_| Some("the nodes to start".to_owned())))
     }
+}
+
+/// Returns what the unsealed cluster still lacks. The old nodes are revoked after this step, so none of them may answer.
+async fn last_step(admitter: &mut Admitter, context: Context<'_>) -> Result<Option<String>, Error> {
+    admitter.visit(context).await?;
+    let authority = &admitter.authority;
+    stored::check_cluster(&authority.ledger)?;
+    let backup = first_backup(&connect(authority)?, &authority.ledger).await;
+    if let Some(missing) = backup.unwrap_or_else(|_| Some("the nodes to answer".to_owned())) {
+        return Ok(Some(missing));
+    }
+    let names = stored::old_nodes_answering(authority).await?;
+    Ok(names
+        .map(|names| format!("the old nodes to stop, so that there is only one cluster: {names}")))
+}
+
+fn connect(authority: &Authority) -> Result<Client, Error> {
+    let network = Arc::new(authority.network()?);
+    fleet::connect(endpoints(&authority.ledger), network, STATUS_MAX)
 }
 
 /// Gives the planner's own profile the new addresses, and a certificate of a new authority. Returns false if they have no such profile.
@@ -119,14 +153,25 @@ async fn unfinished(client: &Client, ledger: &Ledger) -> Result<Option<String>, 
     if recovery.voters as usize != ledger.nodes.len() {
         return Ok(Some("the nodes to join".to_owned()));
     }
-    if !sealed.is_empty() {
-        let (needed, sealed) = (recovery.custodians_needed, sealed.join(", "));
-        return Ok(Some(format!("{needed} custodians to unseal {sealed}")));
+    let needed = recovery.custodians_needed;
+    Ok(
+        (!sealed.is_empty())
+            .then(|| format!("{needed} custodians to unseal {}", sealed.join(", "))),
+    )
+}
+
+/// Completes "waiting for" until the new nodes have stored a backup, if they can.
+async fn first_backup(client: &Client, ledger: &Ledger) -> Result<Option<String>, ClientError> {
+    if ledger.plan.iter().all(|plan| plan.backup.is_none()) || lacks_repository(ledger) {
+        return Ok(None);
     }
+    let status = client
+        .cluster_status(v1::ClusterStatusRequest::default())
+        .await?;
+    let recovery = status.recovery.unwrap_or_default();
     let restored_ms = (ledger.restoring.as_ref()).map_or(0, |restoring| restoring.backup_at.0);
-    let has_job = ledger.plan.iter().any(|plan| plan.backup.is_some()) && !lacks_repository(ledger);
     let is_old = text::time(recovery.backup_at.as_ref()) == text::time_ms(restored_ms);
-    Ok((has_job && is_old).then(|| {
+    Ok(is_old.then(|| {
         let problems = recovery.warnings.iter().flat_map(|line| ["\n  ", line]);
         format!(
             "the first backup. Its job needs the rule `allow backup audit,backup on *`{}",

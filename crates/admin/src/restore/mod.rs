@@ -1,17 +1,26 @@
-//! Plans a restore from a repository, writes its invitations, and leads it to the end (docs/adr/0073).
+//! Plans a restore from a repository, writes its invitations, and leads it to the end (docs/adr/0073). A planned restore is stored in the
+//! authority's ledger, where it can be shown and given up.
 
+mod give_up;
 mod lead;
 mod plan;
+mod practice;
 mod reading;
+mod shares;
+mod stored;
+mod undo;
+
+pub use give_up::{GivenUp, give_up};
+pub use stored::{Shown, show};
 
 use crate::authority::{Directory, HsmChoice, Invitations};
-use crate::backup::identity::Opener;
 use crate::custody::share::ShareOptions;
 use crate::place::Place;
 use crate::{Context, Error};
 use conclave_core::PrincipalName;
 use conclave_env::Entropy;
 use conclave_pki::Ledger;
+use practice::PracticeProfile;
 use serde::Serialize;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -37,6 +46,8 @@ pub struct Restore {
     pub backup_to: Option<String>,
     /// Whether the new nodes may write into a repository that an earlier incarnation owns.
     pub takes_over: bool,
+    /// Set by [`Self::for_practice`].
+    pub is_practice: bool,
     /// For the certificates of all nodes, besides their own hosts.
     pub hosts: Vec<String>,
     pub hsm: HsmChoice,
@@ -55,6 +66,10 @@ pub struct Restored {
     pub authority: PathBuf,
     /// The principals who have not used their invitations yet.
     pub invited: Vec<String>,
+    /// What somebody must still do, so that the undone key works and stays.
+    pub left: Vec<String>,
+    pub loss: Option<String>,
+    pub practice: bool,
 }
 
 impl Restore {
@@ -67,18 +82,25 @@ impl Restore {
         let dir = self.authority.path()?;
         let ledger = Ledger::exists_in(dir).then(|| Ledger::read(dir));
         let ledger = ledger.transpose()?;
-        let is_under_way = ledger.iter().any(|ledger| ledger.restoring.is_some());
-        let (authority, custodian) = if is_under_way && !self.again {
-            let note = "going on with the restore that is planned. To plan another, add --again";
-            context.dialog.note(note);
-            let (_, custodian) = self.share.open_if_any(context).await?;
-            (self.authority.open(context).await?, custodian)
+        let stored = ledger
+            .as_ref()
+            .filter(|ledger| ledger.restoring.is_some() && !self.again);
+        let (authority, custodian) = if let Some(ledger) = stored {
+            self.resume(ledger, context).await?
         } else {
-            let verifier_key = self.verifier_key.as_deref();
-            let opener = Opener::new(&self.from, &self.share, verifier_key, context).await?;
-            let planning = self.plan(&opener, ledger.as_ref(), entropy, context);
-            (Box::pin(planning).await?, opener.custodian)
+            let opener = self.opener(context).await?;
+            let authority = Box::pin(self.plan(&opener, ledger.as_ref(), entropy, context)).await?;
+            (authority, opener.custodian)
         };
+        let custodian = shares::choose(custodian, &authority.ledger, context).await?;
+        let practice = (self.is_practice)
+            .then(|| {
+                PracticeProfile::of_planner(self, &authority.ledger, custodian.as_ref(), context)
+            })
+            .transpose()?;
+        let context = practice
+            .as_ref()
+            .map_or(context, |profile| Context { profile, ..context });
         Box::pin(self.lead(authority, custodian, context)).await
     }
 }

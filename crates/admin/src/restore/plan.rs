@@ -1,7 +1,7 @@
 //! The first half of a restore: the report, the question, the authority and the invitations.
 
-use super::Restore;
 use super::reading::Reading;
+use super::{Restore, give_up, practice, stored, undo};
 use crate::backup::identity::Opener;
 use crate::limits::DISCOVERY_MAX;
 use crate::plan::{
@@ -9,14 +9,30 @@ use crate::plan::{
 };
 use crate::waiting::Waiting;
 use crate::{Context, Error, Topic, text};
+use conclave_backup::{Repository, Trust};
 use conclave_client::v1;
+use conclave_core::members::Addresses;
 use conclave_core::{ClusterId, Feature, PrincipalName};
 use conclave_env::{Entropy, RemoteIdentity};
-use conclave_pki::{Authority, Ledger, Node, Plan, RestoreTerms, Restoring};
+use conclave_pki::{
+    Authority, Ledger, Node, Plan, RestoreDetails, RestoreTerms, Restoring, UndoneKey,
+};
 use futures::future::join_all;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use tokio::task::block_in_place;
+
+const PRACTICE_QUESTION: &str =
+    "The new nodes will hold all keys, as production does. Are their machines as safe?";
+
+/// A restore against which nothing is known.
+struct Checked {
+    reading: Reading,
+    plan: Plan,
+    undone: Option<UndoneKey>,
+    /// Whether the repository of the new nodes stays the old cluster's.
+    leaves_repository: bool,
+}
 
 impl Restore {
     /// Shows the plan, and writes its invitations. Changes nothing before the planner has agreed. `ledger` is that of the authority on
@@ -28,59 +44,131 @@ impl Restore {
         entropy: &dyn Entropy,
         context: Context<'_>,
     ) -> Result<Authority, Error> {
+        let checked = self.agree(opener, ledger, context).await?;
+        let cluster = checked.reading.replay.state().cluster().unwrap_or_default();
+        // The planner's own profile gets its certificate without an invitation.
+        let profile = context.profile;
+        let is_enrolled = profile.enrolled().is_some() && profile.cluster() == Some(cluster);
+        let me = profile.principal().ok().filter(|_| is_enrolled);
+        let mut details = self.details(&checked, ledger, is_enrolled && !self.is_practice, context);
+        if self.is_practice && profile.cluster() == Some(cluster) {
+            details.loss.extend(practice::without_backup(context).await);
+        }
+        let mut authority = match ledger {
+            Some(_) => self.authority.open(context).await?,
+            None => self.authority.create(cluster, None, context).await?,
+        };
+        self.enter(&mut authority.ledger, &checked, details);
+        if self.is_practice {
+            self.write_profiles(&mut authority, context)?;
+        }
+        let terms = Some(RestoreTerms {
+            incarnation: ClusterId(entropy.draw()),
+            source: Some(checked.reading.source),
+        });
+        let files =
+            (self.invitations).invite_all(&mut authority, terms, self.takes_over, me.as_deref())?;
+        authority.save()?;
+        context.dialog.explain(&if self.is_practice {
+            self.next_practice_steps(&authority.ledger, &files)
+        } else {
+            next_steps(&authority.ledger.nodes, &files)
+        });
+        Ok(authority)
+    }
+
+    /// Shows the plan, waits until the old nodes are off, and asks.
+    async fn agree(
+        &self,
+        opener: &Opener,
+        ledger: Option<&Ledger>,
+        context: Context<'_>,
+    ) -> Result<Checked, Error> {
         let (dialog, mut waiting) = (context.dialog, Waiting::new(self.wait, context.dialog));
-        let (reading, plan) = loop {
-            let reading = block_in_place(|| Reading::of(self, opener, context.clock.now()))?;
-            let plan = self.choose(&reading, ledger)?;
-            dialog.explain(&summary(&reading, &plan, self.takes_over));
-            if reading.source.losses > 0 && !self.accepts_loss {
-                return Err(Error::NothingDone {
-                    problem: "this restore loses changes that the old cluster has confirmed"
-                        .to_owned(),
-                    remedy: "look for a newer backup, or for a node that has survived. If there is none, add --accept-loss",
-                });
-            }
-            let Some(names) = running(&reading, context).await else {
-                break (reading, plan);
+        loop {
+            let checked = block_in_place(|| self.check(opener, ledger, context))?;
+            let reading = &checked.reading;
+            let (question, names) = if self.is_practice {
+                (PRACTICE_QUESTION.to_owned(), None)
+            } else {
+                let last = text::time_ms(reading.report.end().1.0);
+                let question = format!(
+                    "Are the old nodes off for good, and shall all that happened after {last} be lost?"
+                );
+                (question, running(reading, context).await)
+            };
+            let confirm = async || {
+                dialog
+                    .confirm(Topic::Proceed, &question, self.has_agreed)
+                    .await
+            };
+            let Some(names) = names else {
+                confirm().await?;
+                return Ok(checked);
             };
             if reading.source.until.is_none() {
                 return Err(Error::NothingDone {
                     problem: format!("the nodes that have taken this backup still run: {names}"),
                     remedy: "look at `conclave status`. If you have just restored them, you are done. If a majority runs, replace the other nodes. \
-                             Otherwise stop them, and run the command again",
+                             To try a restore, add --practice. Otherwise stop them, and run the command again",
                 });
             }
+            // A missing answer or a wrong passphrase must show before anybody stops production.
+            if !dialog.can_ask() {
+                confirm().await?;
+            }
+            if ledger.is_some() {
+                self.authority.open(context).await?;
+            }
             // Their last changes are not in the report yet.
-            while let Some(names) = running(&reading, context).await {
+            while let Some(names) = running(reading, context).await {
                 let missing =
                     format!("the old nodes to stop, so that there is only one cluster: {names}");
                 waiting.pause(&missing).await?;
             }
-        };
-        let last = text::time_ms(reading.report.end().1.0);
-        let question = format!(
-            "Are the old nodes off for good, and shall all that happened after {last} be lost?"
-        );
-        (dialog.confirm(Topic::Proceed, &question, self.has_agreed)).await?;
-        let cluster = reading.replay.state().cluster().unwrap_or_default();
-        let mut authority = match ledger {
-            Some(_) => self.authority.open(context).await?,
-            None => self.authority.create(cluster, None, context).await?,
-        };
-        self.enter(&mut authority.ledger, &reading, plan);
-        let terms = Some(RestoreTerms {
-            incarnation: ClusterId(entropy.draw()),
-            source: Some(reading.source),
-        });
-        // The planner's own profile gets its certificate without an invitation.
-        let profile = context.profile;
-        let is_enrolled = profile.enrolled().is_some() && profile.cluster() == Some(cluster);
-        let me = profile.principal().ok().filter(|_| is_enrolled);
-        let files =
-            (self.invitations).invite_all(&mut authority, terms, self.takes_over, me.as_deref())?;
-        authority.save()?;
-        dialog.explain(&next_steps(&authority.ledger.nodes, &files));
-        Ok(authority)
+        }
+    }
+
+    /// Reads the backup, and shows the report. Refuses what is known to fail, and a loss that the planner has not accepted.
+    fn check(
+        &self,
+        opener: &Opener,
+        ledger: Option<&Ledger>,
+        context: Context<'_>,
+    ) -> Result<Checked, Error> {
+        let reading = Reading::of(self, opener, context.clock.now())?;
+        let plan = self.choose(&reading, ledger)?;
+        let leaves_repository = is_inherited(&plan, &reading)? && !self.takes_over;
+        context
+            .dialog
+            .explain(&summary(&reading, &plan, leaves_repository));
+        // A custodian who brings such a share shows that copies have outlived the records.
+        let has_copy = self.share.share.is_some()
+            && (opener.custodian.iter()).any(|custodian| Some(custodian.set()) == reading.set());
+        if let Some(problem) = reading.report.missing_shares().filter(|_| !has_copy) {
+            return Err(Error::NothingDone {
+                problem: format!("nobody could unseal the restored cluster, because {problem}"),
+                remedy: "leave the old nodes running, or use a backup from after the rekey. If enough custodians have kept copies all \
+                         the same, one of them runs this command, and names their copy with --share and --identity",
+            });
+        }
+        let undone = self
+            .undo
+            .as_deref()
+            .map(|key| undo::plan(key, &reading))
+            .transpose()?;
+        if reading.source.losses > 0 && !self.accepts_loss && !self.is_practice {
+            return Err(Error::NothingDone {
+                problem: "this restore loses changes that the old cluster has confirmed".to_owned(),
+                remedy: "look for a newer backup, or for a node that has survived. If there is none, add --accept-loss",
+            });
+        }
+        Ok(Checked {
+            reading,
+            plan,
+            undone,
+            leaves_repository,
+        })
     }
 
     /// Completes the options from the backup. The new nodes are the plan's founders until they are in the ledger.
@@ -100,8 +188,13 @@ impl Restore {
         if admins.is_empty() {
             admins.extend(state.access().admins("*"));
         }
-        let repository = self.backup_to.as_ref().unwrap_or(&reading.source.place);
-        if self.backup_to.is_none() && *repository == reading.file {
+        let named = if self.is_practice {
+            Some("none")
+        } else {
+            self.backup_to.as_deref()
+        };
+        let repository = named.unwrap_or(&reading.source.place);
+        if named.is_none() && repository == reading.file {
             return Err(Error::Usage {
                 problem: "this is a single backup, and the new nodes need a repository for theirs"
                     .to_owned(),
@@ -116,7 +209,7 @@ impl Restore {
             backup: check_repository(repository)?,
             // A repository in clear changes only if its operator asks for it.
             protects_backups: state.has(Feature::BackupJobs)
-                && (reading.is_protected || *repository != reading.source.place),
+                && (reading.is_protected || repository != reading.source.place),
             founders: self.new_nodes(reading, ledger)?,
             settings: reading.settings.clone(),
         })
@@ -143,30 +236,102 @@ impl Restore {
         check_members(first, members)
     }
 
+    fn details(
+        &self,
+        Checked {
+            reading,
+            plan,
+            undone,
+            ..
+        }: &Checked,
+        ledger: Option<&Ledger>,
+        moves_profile: bool,
+        context: Context<'_>,
+    ) -> RestoreDetails {
+        let earlier = ledger.and_then(stored::details);
+        let seats = reading.seats().iter().filter(|_| !self.is_practice);
+        let mut old_nodes: Vec<_> = seats
+            .map(|(id, seat)| {
+                let (api, peer) = (seat.member.api.clone(), seat.member.peer.clone());
+                let (name, addresses) = (seat.member.name.clone(), Addresses { api, peer });
+                Node {
+                    id: *id,
+                    name,
+                    addresses,
+                }
+            })
+            .collect();
+        let known = ledger.into_iter().flat_map(|ledger| &ledger.nodes);
+        for node in known.chain(earlier.into_iter().flat_map(|earlier| &earlier.old_nodes)) {
+            if !old_nodes.contains(node) {
+                old_nodes.push(node.clone());
+            }
+        }
+        // The nodes of an attempt that has never taken a backup are nothing to go back to.
+        let attempt = earlier.filter(|earlier| {
+            ledger.is_some_and(|ledger| stored::check_cluster(ledger).is_ok())
+                && !(earlier.new_nodes.iter()).any(|node| reading.seats().contains_key(&node.id))
+        });
+        RestoreDetails {
+            planned_at: context.clock.now(),
+            options: self.options(),
+            file: reading.file.clone(),
+            verifier_key: reading.source.verifier_key.clone(),
+            repository_end: reading.repository_end,
+            set: reading.set().map(|set| set.to_string()).unwrap_or_default(),
+            loss: reading.loss(),
+            new_nodes: plan.founders.clone(),
+            old_nodes,
+            undone: undone.clone(),
+            before: attempt.map_or_else(
+                || give_up::remember(ledger, moves_profile, context),
+                |attempt| attempt.before.clone(),
+            ),
+        }
+    }
+
     /// Enters the plan into the ledger, and withdraws the invitations of all earlier nodes.
-    fn enter(&self, ledger: &mut Ledger, reading: &Reading, mut plan: Plan) {
-        let mut old_nodes: Vec<_> = reading.seats().keys().copied().collect();
+    fn enter(&self, ledger: &mut Ledger, checked: &Checked, details: RestoreDetails) {
+        let mut old_nodes: Vec<_> = checked.reading.seats().keys().copied().collect();
         old_nodes.extend(ledger.nodes.iter().map(|node| node.id));
-        old_nodes.extend(
-            ledger
-                .restoring
-                .iter()
-                .flat_map(|earlier| &earlier.old_nodes),
-        );
+        old_nodes.extend((ledger.restoring.iter()).flat_map(|earlier| &earlier.old_nodes));
         for id in &old_nodes {
             ledger.withdraw_invitations(&RemoteIdentity::Node(*id));
         }
         ledger.names.extend(self.hosts.iter().cloned());
+        let mut plan = checked.plan.clone();
         ledger.nodes = std::mem::take(&mut plan.founders);
-        let is_same = |(_, repository): &(_, String)| *repository == reading.source.place;
-        let leaves_repository = !self.takes_over && plan.backup.as_ref().is_some_and(is_same);
         ledger.plan = Some(plan);
         ledger.restoring = Some(Restoring {
             old_nodes,
-            backup_at: reading.taken_at,
-            leaves_repository,
+            backup_at: checked.reading.taken_at,
+            leaves_repository: checked.leaves_repository,
+            details: Some(Box::new(details)),
         });
     }
+}
+
+/// Returns whether the repository of the new nodes has backups of the old cluster, under whichever name. Fails if it is that of another
+/// cluster. A place that this machine cannot list counts as new: the nodes may well reach it.
+fn is_inherited(plan: &Plan, reading: &Reading) -> Result<bool, Error> {
+    let Some((_, location)) = &plan.backup else {
+        return Ok(false);
+    };
+    if *location == reading.source.place {
+        return Ok(true);
+    }
+    let trust = Trust::new(&reading.source.verifier_key)?;
+    let listed = Repository::open(location).and_then(|repository| repository.list(&trust));
+    let listing = listed.unwrap_or_default();
+    if listing.is_foreign() {
+        return Err(Error::Usage {
+            problem: format!(
+                "{location} has the backups of another cluster, so the new nodes would write none there"
+            ),
+            remedy: "give --backup-to a place of their own",
+        });
+    }
+    Ok(listing.newest().is_some())
 }
 
 /// Returns the names of the old nodes that answer this machine.
@@ -185,12 +350,12 @@ async fn running(reading: &Reading, context: Context<'_>) -> Option<String> {
     (!names.is_empty()).then(|| names.join(", "))
 }
 
-fn summary(reading: &Reading, plan: &Plan, takes_over: bool) -> String {
+fn summary(reading: &Reading, plan: &Plan, leaves_repository: bool) -> String {
     let backups = match &plan.backup {
         None => "none".to_owned(),
-        Some((_, repository)) if *repository == reading.source.place && !takes_over => {
+        Some((_, repository)) if leaves_repository => {
             format!(
-                "NONE, because {repository} stays the old cluster's. Unless this is a rehearsal, add --take-over"
+                "NONE, because {repository} stays the old cluster's. To write there, add --take-over"
             )
         }
         Some((_, repository)) if plan.protects_backups => repository.clone(),

@@ -1,12 +1,15 @@
 //! [`Reading`]: the backup to restore with its later records, as the first new node will read them.
 
 use super::Restore;
-use crate::Error;
 use crate::backup::identity::Opener;
 use crate::plan::absolute;
-use conclave_backup::{Replay, Report, Selection, Trust, Verified, Wanted, read_checkpoint};
+use crate::{Error, text};
+use conclave_backup::{
+    Replay, Report, Selection, Source, Trust, Verified, Wanted, read_checkpoint,
+};
+use conclave_core::audit::Replayed;
 use conclave_core::members::Seat;
-use conclave_core::{NodeId, TimeMs};
+use conclave_core::{NodeId, SetId, TimeMs};
 use conclave_pki::{NodeHsm, RestoreSource};
 use std::collections::BTreeMap;
 use toml::Table;
@@ -16,6 +19,7 @@ pub(super) struct Reading {
     pub(super) report: Report,
     pub(super) source: RestoreSource,
     pub(super) file: String,
+    pub(super) repository_end: Option<u64>,
     pub(super) taken_at: TimeMs,
     /// Of the node that took the backup. Empty for a backup from below level 4.
     pub(super) settings: String,
@@ -23,14 +27,20 @@ pub(super) struct Reading {
     pub(super) is_protected: bool,
 }
 
+impl Restore {
+    /// Returns the URL or the whole path of the repository.
+    pub(super) fn location(&self) -> String {
+        if self.from.contains("://") {
+            return self.from.clone();
+        }
+        absolute(self.from.as_ref()).display().to_string()
+    }
+}
+
 impl Reading {
     /// Verifies the backup, and replays the later records.
     pub(super) fn of(restore: &Restore, opener: &Opener, now: TimeMs) -> Result<Self, Error> {
-        let location = if restore.from.contains("://") {
-            restore.from.clone()
-        } else {
-            absolute(restore.from.as_ref()).display().to_string()
-        };
+        let location = restore.location();
         let wanted = Wanted {
             location: Some(&location),
             records: &[],
@@ -47,7 +57,8 @@ impl Reading {
         let (trust, until) = (selection.trust, selection.until);
         let source = selection.backup.expect("a location was wanted");
         let sink = &mut |_| Ok(());
-        let verified = Verified::backup(source.pieces(), &trust, sink)?;
+        let verified = Verified::backup(source.pieces(), &trust, sink);
+        let verified = verified.map_err(|why| source.with_last_good(why, &trust))?;
         let (taken_at, settings) = (verified.state.time(), verified.settings.clone());
         let mut replay = Replay::new(verified, trust, now);
         if let Some(record) = until {
@@ -76,6 +87,7 @@ impl Reading {
                 losses: report.known_losses(),
             },
             file: source.place(),
+            repository_end: end_of(&source),
             is_protected: source.has_identity_files(),
             replay,
             report,
@@ -86,6 +98,23 @@ impl Reading {
 
     pub(super) fn seats(&self) -> &BTreeMap<NodeId, Seat> {
         self.replay.state().members().seats()
+    }
+
+    /// Returns the set of shares that unseals the restored cluster.
+    pub(super) fn set(&self) -> Option<SetId> {
+        self.replay.state().custody().map(|custody| custody.set)
+    }
+
+    /// Says in one line what this restore loses.
+    pub(super) fn loss(&self) -> String {
+        let report = &self.report;
+        format!(
+            "all that happened after {}. Before that, lost changes: {}, changes to repeat: {}, missing records: {}",
+            text::time_ms(report.end().1.0),
+            report.count(Replayed::Lost),
+            report.count(Replayed::ToRepeat) + report.count(Replayed::LeftOut),
+            report.missing_records(),
+        )
     }
 
     /// Returns the HSM of the node that took the backup.
@@ -125,4 +154,10 @@ impl Reading {
     fn sections(&self) -> Table {
         toml::from_str(&self.settings).unwrap_or_default()
     }
+}
+
+/// Returns the size of the audit log by the names in the repository.
+pub(super) fn end_of(source: &Source) -> Option<u64> {
+    let listing = source.listing();
+    listing.end_after(listing.newest()?, u64::MAX)
 }

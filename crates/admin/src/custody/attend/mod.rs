@@ -108,6 +108,15 @@ pub async fn attend(
     regions: impl AsyncFnOnce(u32) -> Result<Vec<String>, Error>,
 ) -> Result<Attended, Error> {
     let shares = Shares(options.send.files.paths(context)?);
+    if let Some(profile) = context.profile.enrolled()
+        && profile.is_practice()
+        && (shares.0.share != profile.share() || shares.0.identity != profile.identity())
+    {
+        return Err(Error::Usage {
+            problem: "this profile is for a practice, and `attend` could replace or delete the files that you have named".to_owned(),
+            remedy: "use `conclave custody unseal`. To practise a rekey, copy your share and your identity into the folder of this profile",
+        });
+    }
     keep_current(context).await;
     let (client, mut waiting) = (
         context.custody_client()?,

@@ -34,6 +34,8 @@ impl Attendee<'_> {
                 .insert(format!("{} has not got your share", node.name));
         }
         let wanted = nodes.into_iter().filter(|node| self.consent.allows(node));
+        // A custodian who accepts the first node of a restored cluster only now also forgets the old nodes only now.
+        sender.note_members(view.answers.iter().map(|(node, _)| node));
         let given = give_to(sender, wanted.collect()).await?;
         let failed = seen
             .into_iter()
