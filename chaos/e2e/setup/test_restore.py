@@ -171,6 +171,20 @@ class Restore(Disaster):
         self.assertEqual(world.ops.data("conclave decrypt", self.ciphertext), b"hello")
 
     @slow
+    def test_a_planner_who_may_not_cancel_the_destruction_is_told_the_commands(self):
+        world = self.destroy_first_key()
+        shutil.rmtree(world.ops.authority)
+        _, restoring, _ = self.begin_undo(world, planner=world.alice)
+        for name in "ops", "bob":
+            getattr(world, name)(f"enrol {world.alice.home}/invitations/{name}.invitation")
+        world.bob(f"custody unseal --trust-node {world.nodes[0].fingerprint}")
+        commands = re.findall("`conclave (key .*?)`", restoring.ends().split("NOT DONE YET")[1])
+        self.assertEqual(commands, ["key cancel-destroy demo/first", "key enable demo/first"])
+        for command in commands:
+            world.ops(command)
+        self.assertEqual(world.ops.data("conclave decrypt", self.ciphertext), b"hello")
+
+    @slow
     def test_an_undo_is_refused_when_the_shares_of_its_backup_are_discarded(self):
         world = self.begin(1)
         self.back_up(world)
