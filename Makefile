@@ -32,7 +32,7 @@ FILTER := all()
 # Of chaos/harness/run. The longest come first.
 SUITES := releases doors crossings setup hsm inputs console bridge recovery python-client monitoring versus
 # Debian lacks their servers. A machine that cannot get them does without.
-SUITES += $(if $(shell command -v micromamba kube-apiserver),kubernetes) $(if $(shell command -v micromamba minio),s3)
+SUITES += $(if $(shell command -v micromamba kube-apiserver),kubernetes) $(if $(shell command -v micromamba || { command -v minio && command -v weed; }),s3)
 WITHOUT_SERVER := $(foreach suite,$(filter-out $(SUITES),kubernetes s3),; $(suite), whose server comes with micromamba)
 SECOND_TIER := more seeds, replays and model cases, the API docs of internal packages, and packages of the real build: make test-all has these and the slow tests$(WITHOUT_SERVER)
 # For work that takes the time in which other steps leave a core idle.
@@ -233,6 +233,8 @@ test-simulation: tested-programs
 	@$(STEP) far-members $(PROGRAMS)/simulate --profile far --seeds $(if $(IS_SLOW_TOO),10,1) --from 1 --minutes 3
 	@# A node of the new home that lagged by two switchovers told the standby to erase its copy.
 	@$(STEP) pair-seed $(PROGRAMS)/simulate --profile pair --seed 8210154 --minutes 1
+	@# Seed 1 finds the planted bugs KeepByCount, OverlookHiddenBytes and TrustRunningJob, and seed 3 TakeOverUnasked.
+	@$(STEP) backup-seeds $(PROGRAMS)/simulate --profile backups --seeds $(if $(IS_SLOW_TOO),60,3) --from 1 --minutes 6
 ifdef IS_SLOW_TOO
 	@$(STEP) seeds $(PROGRAMS)/simulate --seeds 60 --from 1 --minutes 3
 	@$(STEP) more-seeds $(PROGRAMS)/simulate --seeds 16 --from 100 --minutes 3
