@@ -18,6 +18,10 @@ class Jobs(Watching):
     def files(self, pattern="*.backup"):
         return sorted((self.folder / "repository").glob(pattern))
 
+    def later_records(self):
+        newest = self.files()[-1]
+        return [it for it in self.files(f"{newest.name}*.records") if int(it.stem.split("-")[-1]) > int(newest.stem.split("-")[-1])]
+
     def fault(self, cli, kind):
         return self.metric(cli, rf'backup_fault\S*kind="{kind}"')
 
@@ -65,6 +69,7 @@ class Jobs(Watching):
             "gone": lambda: [it.unlink() for it in self.files()],
             "cut": lambda: cut(self.files()[-1]),
             "swapped": lambda: shutil.copy(self.files()[0], self.files()[-1]),
+            "records": lambda: cut(until(self.later_records)[-1]),
             "closed": lambda: [cut(it) for it in self.files("*.identity")],
         }
         with self.start() as cli:

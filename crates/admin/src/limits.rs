@@ -133,6 +133,8 @@ pub const BACKUP_JOB_BEATS_PER_LEASE: u32 = 5;
 pub const REPOSITORY_LOOK_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// After so many looks, a job reads its newest backup back, and lists the hidden versions.
 pub const LOOKS_PER_READ_BACK: u32 = 5;
+/// Each read-back reads so many segments of the audit log again, in turn.
+pub const SEGMENTS_PER_READ_BACK: usize = 16;
 /// How often one pass of the upkeep looks and acts. An erasure in a bucket with versioning needs five rounds.
 pub const UPKEEP_ROUNDS_MAX: u32 = 8;
 /// After this time, a job reads all backups again that can have destroyed material, and dates its report anew.

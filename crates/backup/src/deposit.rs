@@ -127,6 +127,17 @@ impl<'a> Deposit<'a> {
         })
     }
 
+    /// Reads these segments again, beside those whose turn it is. The backup writes those again that are bad.
+    pub fn check_segments(&mut self, names: &[String]) {
+        if let Target::Repository(sharing) = &mut self.target {
+            for name in names {
+                if sharing.files.listing.file(name).is_some() {
+                    sharing.files.check(name);
+                }
+            }
+        }
+    }
+
     /// After a restore that lost records, a stored segment may have other records than the node's. [`Deposit::push`] then fails
     /// with [`BackupError::SegmentMissing`].
     pub fn segments_held(&self) -> u64 {

@@ -9,6 +9,9 @@ pub(crate) const S3_PART_BYTES: u64 = 32 << 20;
 /// How many seconds the store may take for one request, and how often a request is repeated.
 pub(crate) type Patience = (u64, usize);
 pub(crate) const S3_PATIENT: Patience = (240, 5);
+/// How long a call about one file of a repository may take, with all its repetitions.
+pub(crate) const S3_WAIT_MIN: std::time::Duration = std::time::Duration::from_secs(20);
+pub(crate) const S3_WAIT_PER_MIB: std::time::Duration = std::time::Duration::from_secs(40);
 /// For nodes, which read small files while their callers wait.
 pub(crate) const S3_HASTY: Patience = (3, 1);
 /// A report names this many things of each kind, and counts the others.

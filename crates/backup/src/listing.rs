@@ -7,6 +7,7 @@ use crate::storage::File;
 use crate::trust::Trust;
 use conclave_core::ClusterId;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Listing {
@@ -123,6 +124,37 @@ impl Listing {
 
     pub(crate) fn owners(&self) -> impl Iterator<Item = OwnerName> {
         (self.beginning_with(&self.tag)).filter_map(|name| OwnerName::parse(name, &self.tag))
+    }
+
+    /// Returns the serial from which the present owner has written, if it has taken the repository over. Earlier backups may have
+    /// another audit log.
+    pub(crate) fn taken_over_at(&self) -> Option<u64> {
+        let later = self.owners().filter(|owner| owner.generation > 1);
+        later.map(|owner| owner.serial).max()
+    }
+
+    /// Returns the serials that an incarnation has written before an earlier owner took the repository back, as after a rehearsal.
+    pub(crate) fn abandoned(&self) -> Vec<Range<u64>> {
+        let owners: Vec<_> = self.owners().collect();
+        let returns = owners.iter().enumerate().filter_map(|(at, owner)| {
+            let before = owners[..at]
+                .iter()
+                .rposition(|earlier| earlier.incarnation == owner.incarnation)?;
+            Some(owners[before + 1].serial..owner.serial)
+        });
+        returns.collect()
+    }
+
+    pub(crate) fn strays(&self) -> impl Iterator<Item = &File> {
+        self.files.values().filter(|file| self.is_stray(&file.name))
+    }
+
+    /// Whether this may be a backup under another name: the temporary file of a mirror, or an open file that NFS keeps.
+    pub(crate) fn is_stray(&self, name: &str) -> bool {
+        let is_like_backup = name.contains(&self.tag)
+            && name.contains(BACKUP)
+            && ![RECORDS, EARLY].iter().any(|other| name.contains(other));
+        name.starts_with(".nfs") || (is_like_backup && BackupName::parse(name, &self.tag).is_none())
     }
 
     pub(crate) fn next_serial(&self) -> u64 {

@@ -54,6 +54,16 @@ impl<'a> BackupName<'a> {
         })
     }
 
+    /// For a file whose name may lie: it can be of any time.
+    pub(crate) fn unknown(name: &'a str) -> Self {
+        Self {
+            name,
+            serial: 0,
+            records: 0,
+            before: None,
+        }
+    }
+
     pub(crate) fn format(tag: &str, serial: u64, time: TimeMs, records: u64) -> String {
         let time = moment(time).replace(['-', ':'], "");
         format!("{tag}-{serial:09}-{time}-{records}{BACKUP}")

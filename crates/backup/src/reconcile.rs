@@ -17,14 +17,16 @@ use crate::clocks::Clocks;
 use crate::erasure::Erasure;
 use crate::error::BackupError;
 use crate::listing::Listing;
+use crate::names::DRAFT;
 use crate::repository::Repository;
 use crate::storage::Hidden;
 
 /// All that one look has shown.
 pub struct Seen {
     pub listing: Listing,
-    /// The error says why the store's answer was unclear.
-    pub hidden: Result<Vec<Hidden>, String>,
+    pub hidden: Vec<Hidden>,
+    /// Why the store may hide more.
+    pub unclear: Option<String>,
 }
 
 /// What the repository should be like.
@@ -41,10 +43,19 @@ pub struct Goal<'a> {
 impl Seen {
     /// Adds what the store hides, for a job that erases. Other jobs lack the permissions for this.
     pub fn of(repository: &Repository, listing: Listing, erases: bool) -> Self {
-        let list = || repository.storage.list_hidden(&listing.tag);
-        let hidden = erases.then(list).unwrap_or(Ok(Vec::new()));
-        let failed = |why| BackupError::at(&repository.location)(why).to_string();
-        let hidden = hidden.map_err(failed);
-        Self { listing, hidden }
+        let (mut hidden, mut unclear) = (Vec::new(), None);
+        // A bucket has drafts if somebody has copied a folder into it.
+        for prefix in [&*listing.tag, DRAFT].into_iter().filter(|_| erases) {
+            let found = repository.storage.list_hidden(prefix).or_else(|why| {
+                unclear = Some(BackupError::at(&repository.location)(why).to_string());
+                repository.storage.list_versions(prefix)
+            });
+            hidden.extend(found.unwrap_or_default());
+        }
+        Self {
+            listing,
+            hidden,
+            unclear,
+        }
     }
 }

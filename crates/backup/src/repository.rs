@@ -9,7 +9,7 @@ use crate::identity::Identity;
 use crate::limits::{AGE_HEADER_BYTES_MAX, MARKER_BYTES_MAX};
 use crate::listing::{Listing, records_name};
 use crate::names::{
-    BackupName, EARLY, OwnerName, PART, SEGMENT, SMALL_DRAFT, digest_suffix, is_part,
+    BackupName, EARLY, OwnerName, PART, RECORDS, SEGMENT, SMALL_DRAFT, digest_suffix, is_part,
 };
 use crate::storage::{Location, Put, Site, Storage};
 use crate::trust::Trust;
@@ -155,11 +155,16 @@ impl Repository {
         )
     }
 
-    /// Makes this incarnation the owner.
-    pub fn take_over(&self, listing: &Listing, incarnation: ClusterId) -> Result<(), BackupError> {
+    /// Makes this incarnation the owner. `is_inherited` says that another has written here, even if it has left no owner's file.
+    pub fn take_over(
+        &self,
+        listing: &Listing,
+        incarnation: ClusterId,
+        is_inherited: bool,
+    ) -> Result<(), BackupError> {
         let last = listing.owners().map(|owner| owner.generation).max();
         let owner = OwnerName {
-            generation: last.map_or(1, |last| last + 1),
+            generation: last.unwrap_or(is_inherited.into()) + 1,
             serial: listing.next_serial(),
             incarnation,
         };
@@ -232,6 +237,11 @@ impl Repository {
             || BackupError::at(self.place(name))("the file is encrypted for another identity");
         let opener = |header: Vec<u8>| identity.recipient_for(&header).ok_or_else(other);
         self.age_header(name)?.map(opener).transpose()
+    }
+
+    /// Whether a backup is encrypted, and new files would not be. In doubt, false.
+    pub fn drops_encryption(&self, backup: &str) -> bool {
+        self.recipients.is_empty() && matches!(self.age_header(backup), Ok(Some(_)))
     }
 
     /// Returns the readers of a backup who cannot open new files, other than `identity`. In doubt, none.
@@ -328,7 +338,8 @@ impl Repository {
             .map_err(self.failed())?;
         let stored = self.hash(&name)?;
         if stored.digest != written {
-            if mode == Put::New {
+            // Another job may have saved the same records.
+            if mode == Put::New && !name.ends_with(RECORDS) {
                 drop(self.storage.delete(&name));
             }
             return Err(BackupError::at(self.place(&name))(DIFFERS));

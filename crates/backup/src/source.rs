@@ -68,8 +68,15 @@ impl Source {
         record: Option<u64>,
     ) -> Result<Self, BackupError> {
         let listing = repository.list(trust)?.with_first_tag();
-        let is_older =
-            |backup: &BackupName<'_>| record.is_none_or(|record| backup.records <= record);
+        let abandoned = listing.abandoned();
+        let is_older = |backup: &BackupName<'_>| {
+            let is_ours = || {
+                !abandoned
+                    .iter()
+                    .any(|serials| serials.contains(&backup.serial))
+            };
+            record.is_none_or(|record| backup.records <= record && is_ours())
+        };
         let newest = listing
             .backups()
             .rfind(is_older)
@@ -89,6 +96,10 @@ impl Source {
             listing: Arc::new(listing),
             is_chosen: true,
         })
+    }
+
+    pub fn repository(&self) -> &Repository {
+        &self.repository
     }
 
     pub fn listing(&self) -> &Listing {
@@ -242,12 +253,21 @@ impl Source {
     /// while this backup was taken are named after the backup before it.
     pub(crate) fn later_files(&self) -> impl Iterator<Item = (&str, u64)> {
         let serial = |name: &str| numbers_in(name).map(|(serial, _)| serial);
-        let before = serial(&self.name).and_then(|it| it.checked_sub(1));
+        let own = serial(&self.name);
+        // What another owner has written is another history.
+        let is_first =
+            (self.listing.owners()).any(|owner| owner.generation > 1 && Some(owner.serial) == own);
+        let before = own.filter(|_| !is_first).and_then(|own| own.checked_sub(1));
+        let mut abandoned = self.listing.abandoned();
+        abandoned.retain(|serials| !own.is_some_and(|own| serials.contains(&own)));
         (self.listing.beginning_with(&self.listing.tag))
             .filter(move |it| {
                 *it > self.name.as_str() || (it.ends_with(RECORDS) && serial(it) == before)
             })
-            .filter_map(|it| Some((it, numbers_in(it)?.1)))
+            .filter_map(move |name| {
+                let (serial, size) = numbers_in(name)?;
+                (!abandoned.iter().any(|serials| serials.contains(&serial))).then_some((name, size))
+            })
     }
 
     /// The pieces of a file, with those of its segments and parts.

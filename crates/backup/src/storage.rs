@@ -32,6 +32,13 @@ pub trait Storage: Send + Sync {
     /// leaves open whether there are any.
     fn list_hidden(&self, prefix: &str) -> io::Result<Vec<Hidden>>;
 
+    /// Lists only the versions. A store may refuse to list its uploads, and still let a job delete these.
+    fn list_versions(&self, prefix: &str) -> io::Result<Vec<Hidden>> {
+        let mut all = self.list_hidden(prefix)?;
+        all.retain(|hidden| matches!(hidden, Hidden::Version { .. }));
+        Ok(all)
+    }
+
     /// Reads the current file, or a hidden version. Also returns the file's [`File::etag`]. Fails with `NotFound` if there is none.
     fn get(&self, name: &str, version: Option<&str>) -> io::Result<(Box<dyn Read>, String)>;
 

@@ -3,7 +3,7 @@
 
 use conclave_backup::reconcile::{Done, Findings, Goal, Opening, Plan, Retention, Seen};
 use conclave_backup::{
-    BackupError, Clocks, Deposit, Deposited, Identity, Packer, Replay, Report, Repository,
+    BackupError, Clocks, Deposit, Deposited, Identity, Packer, Replay, Report, Repository, Scrub,
     Selection, Source, Trust, Verified, Wanted,
 };
 use conclave_core::audit::{SEGMENT_LEVEL, Subtree};
@@ -318,14 +318,10 @@ fn a_restore_does_not_choose_between_two_histories() {
         restored.store(&repository, 0).unwrap();
         assert!(matches!(select(), Err(BackupError::TwoHistories(..))));
     }
-    for incarnation in [2, 1] {
-        repository
-            .take_over(
-                &repository.list(&trust).unwrap(),
-                ClusterId([incarnation; 16]),
-            )
-            .unwrap();
-    }
+    let listing = repository.list(&trust).unwrap();
+    repository
+        .take_over(&listing, ClusterId([1; 16]), true)
+        .unwrap();
     cluster.store(&repository, 0).unwrap();
     select().expect("somebody has chosen");
 }
@@ -656,4 +652,71 @@ fn a_restore_reads_the_later_files_and_takes_only_its_own_checkpoints() {
     let mut replay = Replay::new(verified, selection.trust, TimeMs(0));
     replay.read_later(Vec::new(), &[backup], sink).unwrap();
     assert_eq!(replay.root(), cluster.state.audit().root());
+}
+
+#[test]
+fn a_scrub_finds_a_damaged_segment_and_the_next_backup_mends_it() {
+    let (dir, mut cluster) = (tempfile::tempdir().unwrap(), Cluster::new(1));
+    let (repository, trust) = (
+        Repository::open(dir.path().to_str().unwrap()).unwrap(),
+        cluster.trust(),
+    );
+    cluster.grow(SEGMENT + 1, "a");
+    let references = cluster.store(&repository, 9).unwrap().verified.references;
+    let mut scrub = Scrub::default();
+    let mut check = |unread_max| {
+        scrub.check(
+            (&repository, &repository.list(&trust).unwrap()),
+            &references,
+            unread_max,
+        )
+    };
+    check(1).unwrap();
+    fs::write(&files_in(dir.path(), "segment")[0], b"changed").unwrap();
+    assert!(check(0).unwrap_err().to_string().contains(".segment"));
+    cluster.store(&repository, 9).unwrap();
+    check(1).unwrap();
+}
+
+#[test]
+fn the_files_of_a_rehearsal_do_not_count_once_the_repository_is_taken_back() {
+    let (dir, mut cluster) = (tempfile::tempdir().unwrap(), Cluster::new(1));
+    let (location, trust) = (dir.path().to_str(), cluster.trust());
+    let (repository, mut rehearsal) = (
+        Repository::open(location.unwrap()).unwrap(),
+        cluster.clone(),
+    );
+    let store_as = |cluster: &Cluster, incarnation| {
+        let listing = repository.list(&trust).unwrap();
+        repository
+            .take_over(&listing, ClusterId([incarnation; 16]), false)
+            .unwrap();
+        cluster.store(&repository, 0).unwrap().place
+    };
+    let first = store_as(&cluster, 1);
+    rehearsal.grow(6, "rehearsal");
+    store_as(&rehearsal, 2);
+    rehearsal.grow(50, "rehearsal");
+    rehearsal.store(&repository, 0).unwrap();
+    cluster.grow(9, "a");
+    store_as(&cluster, 1);
+
+    let wanted = Wanted {
+        location,
+        until: Some(8),
+        ..Wanted::default()
+    };
+    let backup = Selection::find(&wanted, trust.clone())
+        .unwrap()
+        .backup
+        .unwrap();
+    assert_eq!(backup.place(), first);
+    let sink = &mut |_| Ok(());
+    let verified = Verified::backup(backup.pieces(), &trust, sink).unwrap();
+    let mut replay = Replay::new(verified, trust, TimeMs(0));
+    replay.read_stored(&backup, sink).unwrap();
+    assert_eq!(
+        (replay.root(), replay.report().missing_records()),
+        (cluster.state.audit().root(), 0)
+    );
 }

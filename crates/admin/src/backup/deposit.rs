@@ -22,17 +22,20 @@ impl Job {
         // The job deletes a part only when it has read all backups, so it must be able to open them.
         let can_open = view.identity.text().is_some() || self.options.recipients.is_empty();
         let writes_parts = can_open && view.cluster.plans_repositories();
+        let suspects = self.cache.lock().await.scrub.bad.clone();
         let begin = || {
             let listing = view.repository.list(&trust)?;
             if !listing.has_marker() {
                 return Err(BackupError::at(&view.id.name)("the repository is gone"));
             }
-            Deposit::in_repository(
+            let mut deposit = Deposit::in_repository(
                 (&view.repository, listing),
                 &trust,
                 records_min,
                 writes_parts,
-            )
+            )?;
+            deposit.check_segments(&suspects);
+            Ok(deposit)
         };
         let stored = self.receive(begin, view.destination()).await;
         self.heartbeat.note(Task::Store, stored.as_ref().map(drop));
@@ -60,6 +63,11 @@ impl Job {
 
     /// A job on a replaced machine may lack the options of the others.
     fn check_readers(&self, view: &View) {
+        let is_exposed = |before: BackupName<'_>| view.repository.drops_encryption(before.name);
+        if block_in_place(|| view.listing.newest().is_some_and(is_exposed)) {
+            let warning = "this backup is in clear, and the one before it was encrypted. Add --encrypt, or its --recipient";
+            self.host.dialog().warn(warning);
+        }
         let dropped =
             |before: BackupName<'_>| view.repository.dropped_readers(before.name, &view.identity);
         for reader in block_in_place(|| view.listing.newest().map(dropped)).unwrap_or_default() {

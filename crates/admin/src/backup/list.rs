@@ -6,8 +6,8 @@ use crate::context::Context;
 use crate::custody::share::ShareOptions;
 use crate::error::Error;
 use crate::limits::DISCOVERY_MAX;
-use conclave_backup::{Source, Trust};
-use conclave_client::v1::{CustodyStatus, CustodyStatusRequest};
+use conclave_backup::{Scrub, Source, Trust};
+use conclave_client::v1::{CustodyStatus, CustodyStatusRequest, OldSet};
 use conclave_core::Custody;
 use conclave_env::blocking::block_in_place;
 use serde::Serialize;
@@ -18,7 +18,7 @@ pub struct Listed {
     pub bytes: u64,
     pub early: bool,
     pub health: Health,
-    /// Why the backup does not verify.
+    /// Why the backup or its records do not verify.
     pub problem: Option<String>,
     /// `None` if it does not verify.
     pub backup: Option<Summary>,
@@ -35,11 +35,13 @@ pub enum Health {
     OldShares,
     /// It verifies, but too few custodians keep its shares, or the cluster never had them.
     SharesGone,
+    /// It is the newest and verifies, but not all records after it do.
+    RecordsMissing,
     /// It is damaged, or cannot be read or opened.
     Bad,
 }
 
-/// Verifies each backup, the oldest first. Of the shared segments, checks only that they are there.
+/// Verifies each backup, the oldest first.
 pub async fn run(
     location: &str,
     share: &ShareOptions,
@@ -56,16 +58,31 @@ pub async fn run(
     block_in_place(|| {
         let source = Source::find(location, opener.identity.clone(), &trust)?;
         let listing = source.listing();
+        let (repository, mut scrub) = (source.repository(), Scrub::default());
         let listed = listing.backups().map(|backup| {
-            let verified = source.verify_other(backup, &trust);
+            let verified = source.verify_other(backup, &trust).and_then(|verified| {
+                scrub.check((repository, listing), &verified.references, usize::MAX)?;
+                Ok(verified)
+            });
+            // The records after an older backup are also in the next one.
+            let last = verified
+                .as_ref()
+                .ok()
+                .filter(|_| listing.newest() == Some(backup));
+            let gap = last.and_then(|last| {
+                let log = last.state.audit().clone();
+                (repository.verify_records((listing, backup), log, &trust, source.identity())).err()
+            });
             let found = verified.as_ref().ok();
             let shares = found.and_then(|verified| verified.state.custody());
             Listed {
                 name: backup.name.to_owned(),
                 bytes: listing.file(backup.name).map_or(0, |file| file.bytes),
                 early: listing.is_early(backup.name),
-                health: shares.map_or(Health::Bad, |shares| health(shares, custody.as_ref())),
-                problem: verified.as_ref().err().map(ToString::to_string),
+                health: shares.map_or(Health::Bad, |shares| {
+                    health(shares, custody.as_ref(), gap.is_some())
+                }),
+                problem: (verified.as_ref().err().or(gap.as_ref())).map(ToString::to_string),
                 backup: found.map(|verified| Summary::of(&source.place_of(backup), verified)),
             }
         });
@@ -73,19 +90,16 @@ pub async fn run(
     })
 }
 
-fn health(shares: &Custody, cluster: Option<&CustodyStatus>) -> Health {
-    let Some(cluster) = cluster else {
-        return Health::Verified;
-    };
-    let old = cluster
-        .old_sets
-        .iter()
-        .find(|old| old.set_id == shares.set.as_bytes());
-    if cluster.set_id == shares.set.as_bytes() {
-        Health::Good
-    } else if old.is_some_and(|old| old.kept_by.len() >= shares.threshold.into()) {
-        Health::OldShares
-    } else {
-        Health::SharesGone
+fn health(shares: &Custody, cluster: Option<&CustodyStatus>, has_gap: bool) -> Health {
+    let (set, threshold) = (shares.set.as_bytes(), usize::from(shares.threshold));
+    let is_kept = |old: &OldSet| old.set_id == set && old.kept_by.len() >= threshold;
+    match cluster {
+        Some(cluster) if cluster.set_id != set && !cluster.old_sets.iter().any(is_kept) => {
+            Health::SharesGone
+        }
+        _ if has_gap => Health::RecordsMissing,
+        Some(cluster) if cluster.set_id == set => Health::Good,
+        Some(_) => Health::OldShares,
+        None => Health::Verified,
     }
 }

@@ -12,6 +12,7 @@ use conclave_backup::{BackupError, Clocks, Erasure, Listing, Repository, Reposit
 use conclave_client::v1;
 use conclave_core::{PlaceId, Revision, SetId};
 use conclave_env::blocking::block_in_place;
+use std::fmt::Display;
 use std::sync::Arc;
 
 const GONE: &str = "the newest backup was gone or damaged, and the job takes another. Find out why";
@@ -41,6 +42,28 @@ impl Job {
         Ok(view)
     }
 
+    /// Verifies the newest backup and the records after it, as the repository has them now.
+    pub(super) async fn read_back(&self) -> Result<(), Error> {
+        let view = self.look(true).await?;
+        let can_open = view.identity.text().is_some() || self.options.recipients.is_empty();
+        let Some((newest, name)) = view
+            .newest
+            .as_ref()
+            .zip(view.listing.newest())
+            .filter(|_| can_open)
+        else {
+            return Ok(());
+        };
+        let (at, log) = ((&view.listing, name), newest.log.clone());
+        if let Err(why) = block_in_place(|| {
+            (view.repository).verify_records(at, log, &self.trust(), &view.identity)
+        }) {
+            // A new backup has all records.
+            self.note_loss(why);
+        }
+        Ok(())
+    }
+
     /// For a job without the turn: only finds out whether it could take over.
     pub(super) async fn stand_by(&self) -> Result<(), Error> {
         let mut cache = self.cache.lock().await;
@@ -66,7 +89,8 @@ impl Job {
         };
         needs_owner(None)?;
         // Once a repository is encrypted, no command adds a backup in clear.
-        let is_encrypted = self.options.encrypt || listing.has_identity_files();
+        let is_encrypted =
+            self.options.encrypt || listing.has_identity_files() || cache.identity.is_some();
         let own = if is_encrypted {
             Some(self.identity(cache, &cluster).await?)
         } else {
@@ -85,13 +109,10 @@ impl Job {
             read_again,
         };
         let verdict = self.judge_newest(evidence, &cluster).await;
-        let other = if let Verdict::OtherHistory(index) = verdict {
-            Some(index)
-        } else {
-            None
-        };
+        let verdict = verdict.with_segments(&mut cache.scrub, (&repository, &listing), read_again);
+        let other = verdict.other_history();
         if let (true, Some(incarnation)) = (needs_owner(other)?, cluster.incarnation()) {
-            block_in_place(|| repository.take_over(&listing, incarnation))?;
+            block_in_place(|| repository.take_over(&listing, incarnation, other.is_some()))?;
         }
         // The custodians get an identity before anything is encrypted to it.
         let mend = |own: &Arc<ClusterIdentity>| {
@@ -102,9 +123,7 @@ impl Job {
         if let Some(why) =
             expected.and_then(|expected| expected.loss(&verdict, &mended.unwrap_or_default()))
         {
-            let error = Error::from(BackupError::at(GONE)(why));
-            self.heartbeat.note_loss(&error);
-            self.host.dialog().report_failure(&error);
+            self.note_loss(why);
         }
         cache.newest = if let Verdict::Good(newest) = verdict {
             Some(newest)
@@ -121,6 +140,7 @@ impl Job {
             },
             identity: cache.opener.clone(),
             newest: cache.newest.clone(),
+            is_other_history: other.is_some(),
             cluster,
             listing,
             id,
@@ -180,6 +200,12 @@ impl Job {
         let fetched = Arc::new(ClusterIdentity::fetch(&self.client).await?);
         cache.opener = fetched.identity.clone().with(&cache.opener);
         Ok(Arc::clone(cache.identity.insert(fetched)))
+    }
+
+    fn note_loss(&self, why: impl Display) {
+        let error = Error::from(BackupError::at(GONE)(why));
+        self.heartbeat.note_loss(&error);
+        self.host.dialog().report_failure(&error);
     }
 
     fn needs_upkeep(&self, before: &View, now: &View) -> bool {

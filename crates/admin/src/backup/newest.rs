@@ -1,14 +1,14 @@
 //! [`Newest`]: the backup that a restore would take, as the job has verified it.
 
 use conclave_backup::{Deposited, Destroyed, Listing, Verified};
-use conclave_core::Feature;
 use conclave_core::custody::Backup;
+use conclave_core::{AuditTree, Feature};
 
 pub(super) struct Newest {
     pub(super) name: String,
     pub(super) backup: Backup,
     pub(super) manifest: String,
-    pub(super) records: u64,
+    pub(super) log: AuditTree,
     pub(super) destroyed: Destroyed,
     /// False below level 4.
     pub(super) is_erasable: bool,
@@ -32,7 +32,7 @@ impl Newest {
             name: name.to_owned(),
             backup: verified.backup.unwrap_or_default(),
             manifest: verified.manifest.clone(),
-            records: verified.state.audit().size(),
+            log: verified.state.audit().clone(),
             destroyed: Destroyed::of(verified),
             is_erasable: verified.state.has(Feature::BackupJobs),
             etag: etag.to_owned(),

@@ -34,8 +34,8 @@ const BRINGS: [Op; 5] = [
 pub(super) struct Records {
     /// The backup after which the job has last saved records, and the log with them. It counts only while the repository has this file.
     last: tokio::sync::Mutex<Option<(String, AuditTree)>>,
-    /// Held from a look until its records are saved, so that no two tasks save the same.
-    pub(super) turn: tokio::sync::Mutex<()>,
+    /// Asks for a save before its time.
+    pub(super) wanted: tokio::sync::Notify,
     pub(super) seen: parking_lot::Mutex<Seen>,
 }
 
@@ -52,7 +52,7 @@ impl Records {
     pub(super) async fn save(&self, job: &Job, view: &View) -> Result<(), Error> {
         let mut last = self.last.lock().await;
         let (size, signed) = job.log_end().await?;
-        let Some(backup) = view.listing.newest() else {
+        let Some(backup) = view.listing.newest().filter(|_| !view.is_other_history) else {
             return Ok(());
         };
         let Some(start) = start(view, backup, last.as_ref(), size) else {

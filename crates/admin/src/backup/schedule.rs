@@ -24,6 +24,8 @@ pub(super) struct Schedule<'a> {
     regular: Option<(String, Instant)>,
     /// When this process began its last backup that it has stored.
     stored_at: Option<Instant>,
+    /// Whether the last attempt has failed. Status says so until one succeeds.
+    has_failed: bool,
     retry_at: Instant,
     early_at: Instant,
 }
@@ -47,6 +49,7 @@ impl<'a> Schedule<'a> {
             every,
             regular: None,
             stored_at: None,
+            has_failed: false,
             retry_at: now,
             early_at: now,
         }
@@ -72,11 +75,12 @@ impl<'a> Schedule<'a> {
         };
         let may_be_early =
             !self.options.no_early_backups && now >= self.early_at && !cluster.is_renewing;
-        (may_be_early && is_outdated(newest, situation)).then_some(Kind::Early)
+        (may_be_early && (self.has_failed || is_outdated(newest, situation))).then_some(Kind::Early)
     }
 
     /// Notes an attempt that began at `begun`. `stored` is the name of the new backup.
     pub(super) fn note(&mut self, kind: Kind, begun: Instant, stored: Option<String>) {
+        self.has_failed = stored.is_none();
         self.stored_at = stored.as_ref().map(|_| begun).or(self.stored_at);
         match kind {
             // Early backups take a quarter of the time at most.
@@ -101,6 +105,11 @@ impl<'a> Schedule<'a> {
             .backups()
             .rfind(|backup| !listing.is_early(backup.name));
         let Some(last) = last else { return now };
+        // The clocks may have jumped ahead.
+        let end = last.before.map(|before| before.plus(ms(self.every)));
+        if end.is_some_and(|end| Some(end) <= view.cluster.now()) {
+            return now;
+        }
         if let Some((_, due)) = self.regular.as_ref().filter(|(name, _)| name == last.name) {
             return *due;
         }
@@ -130,7 +139,7 @@ fn is_outdated(
     let confirmed = time_ms(recovery.backup_at);
     let is_confirmed = confirmed == Some(newest.backup.time);
     let lacks_material = records
-        .has_material_from(newest.records)
+        .has_material_from(newest.log.size())
         .unwrap_or(!is_confirmed);
     let awaits_erasure = cluster.planned(view.id.id).is_some_and(|planned| {
         let is_due = time_ms(planned.erasure_due_at).is_some_and(|due| Some(due) <= cluster.now());

@@ -100,7 +100,7 @@ async fn back_up(job: Arc<Job>, records: Arc<Records>, every: Duration) {
                 stored.as_ref().map(|newest| newest.name.clone()),
             );
             if let Some(newest) = stored {
-                let confirmed = settle(&job, &records, &newest.manifest).await;
+                let confirmed = confirm(&job, &records, &newest.manifest).await;
                 job.heartbeat
                     .note(Task::Confirm, confirmed.as_ref().copied());
                 job.tell(confirmed);
@@ -110,21 +110,21 @@ async fn back_up(job: Arc<Job>, records: Arc<Records>, every: Duration) {
     }
 }
 
-/// Saves the records up to a new backup, and confirms it. The backup before it can go then.
-async fn settle(job: &Job, records: &Records, manifest: &str) -> Result<(), Error> {
-    let saved = save_records(job, records).await;
-    job.tell(saved);
-    job.changed.notify_one();
-    let view = job.latest.lock().clone();
-    match view.as_ref().and_then(|view| view.newest.as_ref()) {
-        Some(newest) if newest.manifest == manifest => job.confirm(manifest).await,
-        _ => Ok(()),
-    }
+/// Confirms a new backup if a look finds it, and has the records up to it saved.
+async fn confirm(job: &Job, records: &Records, manifest: &str) -> Result<(), Error> {
+    let view = job.look(false).await?;
+    let is_there = (view.newest.as_ref()).is_some_and(|newest| newest.manifest == manifest);
+    let confirmed = if is_there {
+        job.confirm(manifest).await
+    } else {
+        Ok(())
+    };
+    records.wanted.notify_one();
+    confirmed
 }
 
 /// Keeps the newest checkpoint, and saves the records up to it.
 async fn save_records(job: &Job, records: &Records) -> Result<(), Error> {
-    let _in_order = records.turn.lock().await;
     // This comes first, so that a restore knows if the records never reached the repository.
     let kept = job.keep_checkpoint(None).await;
     let view = job.look(false).await?;
@@ -139,6 +139,7 @@ async fn follow(job: Arc<Job>, records: Arc<Records>) {
     let interval = pause.min(REPOSITORY_LOOK_INTERVAL_MAX);
     let (mut save_at, mut stand_by_at, mut read_at) =
         (now, now, now + interval * LOOKS_PER_READ_BACK);
+    let mut is_wanted = false;
     loop {
         let now = Instant::now();
         if !job.heartbeat.may_work() {
@@ -153,16 +154,20 @@ async fn follow(job: Arc<Job>, records: Arc<Records>) {
         }
         stand_by_at = now;
         if now >= read_at {
-            job.tell(job.look(true).await);
+            job.tell(job.read_back().await);
             read_at = now + (interval * LOOKS_PER_READ_BACK).max(10 * now.elapsed());
         }
-        if now >= save_at {
+        if is_wanted || now >= save_at {
             job.tell(save_records(&job, &records).await);
             save_at = now + pause;
         } else {
             job.tell(job.look(false).await);
         }
-        sleep(interval).await;
+        // The upkeep deletes an early backup only when the records after it are saved.
+        if is_wanted {
+            job.changed.notify_one();
+        }
+        is_wanted = timeout(interval, records.wanted.notified()).await.is_ok();
     }
 }
 

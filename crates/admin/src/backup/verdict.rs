@@ -5,7 +5,8 @@ use super::job::Job;
 use super::newest::Newest;
 use crate::audit::log::log_at;
 use crate::error::Error;
-use conclave_backup::{BackupError, Identity, Listing, Repository};
+use crate::limits::SEGMENTS_PER_READ_BACK;
+use conclave_backup::{BackupError, Identity, Listing, Repository, Scrub};
 use conclave_core::LogIndex;
 use conclave_env::blocking::block_in_place;
 use std::sync::Arc;
@@ -57,12 +58,9 @@ impl Job {
         let etag = listing.file(newest.name).map_or("", |file| &file.etag);
         let read = block_in_place(|| {
             let verified = repository.verify((listing, newest), &self.trust(), identity)?;
-            Ok((
-                Newest::of(newest.name, etag, &verified),
-                verified.state.audit().root(),
-            ))
+            Ok(Newest::of(newest.name, etag, &verified))
         });
-        let (found, root) = match read {
+        let found = match read {
             Ok(found) => found,
             Err(error) => return Verdict::Bad(error),
         };
@@ -72,8 +70,8 @@ impl Job {
         if known.is_some_and(|known| known.manifest == found.manifest) {
             return Verdict::Good(Arc::new(found));
         }
-        match self.root_at(found.records).await {
-            Ok(own) if own == Some(root) => Verdict::Good(Arc::new(found)),
+        match self.root_at(found.log.size()).await {
+            Ok(own) if own == Some(found.log.root()) => Verdict::Good(Arc::new(found)),
             Ok(_) => Verdict::OtherHistory(found.backup.index),
             Err(_) => Verdict::Unknown,
         }
@@ -87,6 +85,37 @@ impl Job {
         Ok(Some(
             log_at(&self.client, &self.trust(), size).await?.root(),
         ))
+    }
+}
+
+impl Verdict {
+    /// A backup is good only with its segments. Reads those that have changed, and with `read_again` some more.
+    pub(super) fn with_segments(
+        self,
+        scrub: &mut Scrub,
+        at: (&Repository, &Listing),
+        read_again: bool,
+    ) -> Self {
+        let Self::Good(newest) = &self else {
+            return self;
+        };
+        if read_again {
+            scrub.turn(at.1, &newest.references);
+        }
+        let unread_max = if read_again {
+            SEGMENTS_PER_READ_BACK
+        } else {
+            0
+        };
+        let checked = block_in_place(|| scrub.check(at, &newest.references, unread_max));
+        checked.map_or_else(Self::Bad, |()| self)
+    }
+
+    pub(super) fn other_history(&self) -> Option<LogIndex> {
+        match self {
+            Self::OtherHistory(index) => Some(*index),
+            Self::Good(_) | Self::Empty | Self::Unknown | Self::Bad(_) => None,
+        }
     }
 }
 

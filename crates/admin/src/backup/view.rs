@@ -3,7 +3,7 @@
 use super::cluster::Cluster;
 use super::identity::ClusterIdentity;
 use super::newest::Newest;
-use conclave_backup::{Clocks, Identity, Listing, Repository, RepositoryId};
+use conclave_backup::{Clocks, Identity, Listing, Repository, RepositoryId, Scrub};
 use conclave_client::v1;
 use conclave_core::PlaceId;
 use std::sync::Arc;
@@ -20,6 +20,8 @@ pub(super) struct View {
     /// `None` if the repository has no backup that the job can vouch for.
     pub(super) newest: Option<Arc<Newest>>,
     pub(super) now: Clocks,
+    /// Whether another incarnation has written the newest backup.
+    pub(super) is_other_history: bool,
 }
 
 /// Saves a look from fetching or reading the same again.
@@ -29,6 +31,7 @@ pub(super) struct Cache {
     pub(super) identity: Option<Arc<ClusterIdentity>>,
     /// Also has the identities from before the secrets were replaced.
     pub(super) opener: Identity,
+    pub(super) scrub: Scrub,
     /// Below level 5, only this process knows that a repository was here.
     pub(super) repository: Option<PlaceId>,
 }

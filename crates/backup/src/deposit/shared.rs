@@ -116,7 +116,7 @@ impl Shared {
     }
 
     /// Returns whether a file is good. Deletes a damaged one. One that cannot be read may come back, and older backups may need it.
-    fn check(&mut self, name: &str) -> bool {
+    pub(super) fn check(&mut self, name: &str) -> bool {
         match self.repository.check_shared(name) {
             Ok(true) => return true,
             Ok(false) => drop(self.repository.storage.delete(name)),

@@ -13,6 +13,7 @@ use crate::trust::Trust;
 use crate::{Pieces, file};
 use conclave_core::Revision;
 use std::collections::BTreeSet;
+use std::io;
 use std::ops::RangeInclusive;
 
 const STILL_THERE: &str = "the store has agreed to delete this, and still lists it";
@@ -98,6 +99,10 @@ impl Action {
     }
 }
 
+fn is_gone(error: Option<io::Error>) -> bool {
+    error.is_some_and(|error| error.kind() == io::ErrorKind::NotFound)
+}
+
 struct Actor<'a> {
     opening: Opening<'a>,
     seen: &'a Seen,
@@ -137,8 +142,12 @@ impl Actor<'_> {
         if let Some(current) = current.filter(|current| !self.findings.of(current).is_verified)
             && let Some(backup) = BackupName::parse(current.name(), &listing.tag)
         {
-            repository.verify((listing, backup), trust, identity)?;
-            self.findings.of(current).is_verified = true;
+            match repository.verify((listing, backup), trust, identity) {
+                Ok(_) => self.findings.of(current).is_verified = true,
+                // SeaweedFS can still list a file that it has deleted.
+                Err(_) if is_gone(repository.storage.get(backup.name, None).err()) => {}
+                Err(error) => return Err(error),
+            }
         }
         self.done.purged += usize::from(self.delete(object));
         Ok(())

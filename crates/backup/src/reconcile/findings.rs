@@ -60,7 +60,7 @@ impl Object {
 impl Findings {
     /// Begins a pass: forgets the failures of the last one, and all about bytes that are gone.
     pub fn begin_pass(&mut self, seen: &super::Seen) {
-        let hidden = seen.hidden.iter().flatten().collect::<BTreeSet<_>>();
+        let hidden = seen.hidden.iter().collect::<BTreeSet<_>>();
         self.all.retain(|object, finding| {
             finding.failure = None;
             match object {

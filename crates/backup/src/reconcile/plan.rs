@@ -34,12 +34,21 @@ struct Planner<'a> {
     goal: &'a Goal<'a>,
     /// Files that this plan deletes anyway.
     expired: BTreeSet<String>,
+    /// Backups whose audit log may not be the cluster's. The size in their names says nothing about our destructions.
+    other_histories: BTreeSet<&'a str>,
     plan: Plan,
 }
 
 impl Plan {
     pub fn of(seen: &Seen, findings: &Findings, goal: &Goal<'_>) -> Self {
+        let hidden = seen.hidden.iter();
+        let hidden =
+            hidden.filter_map(|hidden| BackupName::parse(hidden.name(), &seen.listing.tag));
+        let mut all: Vec<_> = seen.listing.backups().chain(hidden).collect();
+        all.sort_by_key(|backup| backup.name);
+        all.dedup();
         let mut planner = Planner {
+            other_histories: other_histories(&all, seen.listing.taken_over_at()),
             seen,
             findings,
             goal,
@@ -52,13 +61,12 @@ impl Plan {
         if let Some(erasure) = goal.erasure {
             planner.erase(erasure);
         }
-        let hidden = seen.hidden.iter().flatten();
-        let hidden =
-            hidden.filter_map(|hidden| BackupName::parse(hidden.name(), &seen.listing.tag));
-        let oldest = (seen.listing.backups().chain(hidden))
-            .map(|backup| backup.records)
+        let oldest = all
+            .iter()
+            .map(|backup| planner.as_trusted(*backup).records)
             .min();
-        planner.plan.oldest_records = oldest.filter(|_| seen.hidden.is_ok()).unwrap_or(0);
+        let is_known = seen.unclear.is_none() && seen.listing.strays().next().is_none();
+        planner.plan.oldest_records = oldest.filter(|_| is_known).unwrap_or(0);
         planner.plan
     }
 
@@ -140,7 +148,7 @@ impl Planner<'_> {
                 self.delete(&[name.to_owned()]);
             }
         }
-        for hidden in self.seen.hidden.iter().flatten() {
+        for hidden in &self.seen.hidden {
             let object = Object::Hidden(hidden.clone());
             if let Hidden::Upload { begun, .. } = hidden
                 && begun.plus(UPLOAD_AGE_MS_MAX) <= now
@@ -172,30 +180,48 @@ impl Planner<'_> {
     fn erase(&mut self, erasure: Erasure<'_>) {
         let (seen, listing) = (self.seen, &self.seen.listing);
         for backup in listing.backups() {
-            self.erase_file(erasure, backup, &listing.files[backup.name]);
+            self.erase_file(
+                erasure,
+                self.as_trusted(backup),
+                &listing.files[backup.name],
+            );
+        }
+        for file in listing
+            .strays()
+            .filter(|file| !file.name.starts_with(DRAFT))
+        {
+            self.erase_file(erasure, BackupName::unknown(&file.name), file);
         }
         for name in listing.beginning_with(DRAFT) {
-            self.erase_draft(erasure, &listing.files[name]);
+            let file = &listing.files[name];
+            self.erase_draft(erasure, &Object::of(file), file.modified);
         }
-        for hidden in seen.hidden.iter().flatten() {
+        for hidden in &seen.hidden {
             if let Some(backup) = BackupName::parse(hidden.name(), &listing.tag) {
-                self.erase_hidden(erasure, backup, hidden);
+                self.erase_hidden(erasure, self.as_trusted(backup), hidden);
+            } else if hidden.name().starts_with(DRAFT) {
+                self.erase_draft(erasure, &Object::Hidden(hidden.clone()), TimeMs(0));
+            } else if listing.is_stray(hidden.name()) {
+                self.erase_hidden(erasure, BackupName::unknown(hidden.name()), hidden);
             }
         }
-        if let Err(why) = &seen.hidden {
+        if let Some(why) = &seen.unclear {
             self.plan.unerasable.push(why.clone());
             self.leave_unknown(Revision(0)..=erasure.through());
         }
     }
 
+    fn as_trusted<'a>(&self, backup: BackupName<'a>) -> BackupName<'a> {
+        if self.other_histories.contains(backup.name) && backup.name != self.goal.newest {
+            return BackupName::unknown(backup.name);
+        }
+        backup
+    }
+
     fn erase_file(&mut self, erasure: Erasure<'_>, backup: BackupName<'_>, file: &File) {
         // A file that was written long after its time may be another backup than its name says.
         let is_late = (backup.before).is_none_or(|time| time.plus(WRITING_MS_MAX) < file.modified);
-        let doubted = BackupName {
-            records: 0,
-            before: None,
-            ..backup
-        };
+        let doubted = BackupName::unknown(backup.name);
         let is_doubted =
             (is_late || self.findings.has_changed(file)) && backup.name != self.goal.newest;
         let object = Object::of(file);
@@ -233,9 +259,9 @@ impl Planner<'_> {
         self.act(&object, held, action);
     }
 
-    fn erase_draft(&mut self, erasure: Erasure<'_>, file: &File) {
-        let records = records_in_draft(&file.name, &self.seen.listing.tag);
-        if file.name.starts_with(SMALL_DRAFT)
+    fn erase_draft(&mut self, erasure: Erasure<'_>, object: &Object, modified: TimeMs) {
+        let records = records_in_draft(object.name(), &self.seen.listing.tag);
+        if object.name().starts_with(SMALL_DRAFT)
             || records.is_some_and(|records| erasure.is_before(records))
         {
             return;
@@ -243,22 +269,22 @@ impl Planner<'_> {
         // The draft of another cluster, or of an earlier release. It may still grow, or be an old one with a new date.
         let age_ms = self.goal.grace_ms.unwrap_or(0);
         if records.is_none()
-            && self.goal.now.earliest() < file.modified.plus(age_ms)
-            && !file.name.starts_with(".unfinished-erasure-")
+            && self.goal.now.earliest() < modified.plus(age_ms)
+            && !object.name().starts_with(".unfinished-erasure-")
         {
-            let tag = file.name[DRAFT.len()..].split('-').next();
-            if records_in_draft(&file.name, tag.unwrap_or_default()).is_none() {
+            let tag = object.name()[DRAFT.len()..].split('-').next();
+            if records_in_draft(object.name(), tag.unwrap_or_default()).is_none() {
                 self.leave_unknown(Revision(0)..=erasure.through());
             }
             return;
         }
-        let (object, held) = (Object::of(file), Revision(0)..=erasure.through());
+        let held = Revision(0)..=erasure.through();
         let action = Action::Purge {
             object: object.clone(),
             held: held.clone(),
             unless_bad: None,
         };
-        self.act(&object, held, action);
+        self.act(object, held, action);
     }
 
     /// Returns the due destructions that a backup is known to have. Plans to read it if this is not known.
@@ -305,7 +331,53 @@ impl Planner<'_> {
     }
 }
 
+/// In one history, each serial has one backup, and the log only grows. Takes the backups in order.
+fn other_histories<'a>(all: &[BackupName<'a>], taken_over_at: Option<u64>) -> BTreeSet<&'a str> {
+    let (mut found, mut shortest_later) = (BTreeSet::new(), u64::MAX);
+    for same in all.chunk_by(|one, next| one.serial == next.serial).rev() {
+        for backup in same {
+            if same.len() > 1
+                || backup.records > shortest_later
+                || Some(backup.serial) < taken_over_at
+            {
+                found.insert(backup.name);
+            }
+        }
+        shortest_later =
+            (same.iter()).fold(shortest_later, |size, backup| size.min(backup.records));
+    }
+    found
+}
+
 /// An unknown date is the latest.
 fn later(one: Option<TimeMs>, other: Option<TimeMs>) -> Option<TimeMs> {
     one.zip(other).map(|(one, other)| one.max(other))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_that_no_single_history_could_have_are_not_trusted() {
+        let backups = [
+            ("a", 1, 10),
+            ("longer", 2, 70),
+            ("b", 3, 20),
+            ("twin", 4, 30),
+            ("other twin", 4, 31),
+            ("c", 5, 40),
+        ];
+        let all = backups.map(|(name, serial, records)| BackupName {
+            name,
+            serial,
+            records,
+            before: None,
+        });
+        assert_eq!(
+            other_histories(&all, None),
+            ["longer", "twin", "other twin"].into()
+        );
+        assert_eq!(other_histories(&all, Some(5)).len(), 5);
+    }
 }

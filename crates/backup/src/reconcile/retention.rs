@@ -26,11 +26,17 @@ impl Retention<'_> {
             return Vec::new();
         };
         let (mut regular, mut early) = (0, 0);
-        // The newest first. `None` stands for a backup that stays.
-        let mut verdicts = Vec::new();
-        for (at, backup) in all.iter().enumerate().rev() {
+        let abandoned = listing.abandoned();
+        // Whether each backup goes, the newest first.
+        let (mut verdicts, mut successor) = (Vec::new(), None);
+        for backup in all.iter().rev() {
             let is_early = listing.is_early(backup.name);
-            let next = all.get(at + 1);
+            let next = successor;
+            // The backups of a rehearsal serve no undo, so none of them replaces one of ours.
+            let is_ours = !abandoned
+                .iter()
+                .any(|serials| serials.contains(&backup.serial));
+            successor = Some(backup).filter(|_| is_ours).or(successor);
             // A longer log is from another incarnation, and may have keys that this one lacks.
             let next = next.filter(|_| backup.records <= last.records);
             let is_replaced = is_early
@@ -39,7 +45,8 @@ impl Retention<'_> {
                 .keep
                 .is_some_and(|keep| regular >= keep || (is_early && early >= keep));
             let is_expired = is_beyond && next.is_some_and(|next| self.is_past(next, now));
-            *(if is_early { &mut early } else { &mut regular }) += usize::from(!is_replaced);
+            *(if is_early { &mut early } else { &mut regular }) +=
+                usize::from(is_ours && !is_replaced);
             verdicts.push(is_replaced || is_expired);
         }
         verdicts.reverse();

@@ -6,7 +6,8 @@ mod hidden;
 pub use connector::{Connector, NO_SYSTEM_AUTHORITIES};
 
 use super::{CHANGED_MEANWHILE, File, Hidden, Lock, Put, Site, Storage, unnamed_draft};
-use crate::limits::{Patience, S3_MESSAGE_CHARS_MAX, S3_PART_BYTES};
+use crate::limits::{Patience, S3_MESSAGE_CHARS_MAX, S3_PART_BYTES, S3_WAIT_MIN, S3_WAIT_PER_MIB};
+use crate::names::BACKUP;
 use bytes::{Buf as _, Bytes};
 use conclave_core::TimeMs;
 use conclave_input::{Input, Kind};
@@ -131,17 +132,11 @@ impl Bucket {
     fn path(&self, name: &str) -> io::Result<Path> {
         let store = &self.0;
         if store.prefix.get().is_none() {
-            let encoded = Path::from(store.named.as_str());
-            let typed = Path::parse(&store.named).unwrap_or_else(|_| encoded.clone());
-            let has_files = || {
-                let found = wait(store.whole.list_with_delimiter(Some(&encoded)))?;
-                Ok::<_, io::Error>(!found.objects.is_empty())
-            };
-            let prefix = if typed != encoded && has_files()? {
-                encoded
-            } else {
-                typed
-            };
+            let [typed, encoded] = self.prefixes();
+            let is_old = typed != encoded
+                && self.names_in(&typed)?.is_empty()
+                && !self.names_in(&encoded)?.is_empty();
+            let prefix = if is_old { encoded } else { typed };
             store.prefix.get_or_init(|| prefix);
         }
         let (prefix, name) = (
@@ -151,9 +146,46 @@ impl Bucket {
         Ok(prefix.chain(name.parts()).collect())
     }
 
+    /// Returns the prefix as it was typed, and as earlier releases wrote it.
+    fn prefixes(&self) -> [Path; 2] {
+        let encoded = Path::from(self.0.named.as_str());
+        [
+            Path::parse(&self.0.named).unwrap_or_else(|_| encoded.clone()),
+            encoded,
+        ]
+    }
+
+    fn names_in(&self, prefix: &Path) -> io::Result<Vec<String>> {
+        let found = wait(self.0.whole.list_with_delimiter(Some(prefix)))?.objects;
+        Ok(found
+            .iter()
+            .map(|object| object.location.to_string())
+            .collect())
+    }
+
+    /// Fails if the other spelling of the prefix has backups too. The cluster knows both as one repository.
+    fn check_one_prefix(&self) -> io::Result<()> {
+        let own = self.path("")?;
+        for other in self.prefixes().iter().filter(|other| **other != own) {
+            if self
+                .names_in(other)?
+                .iter()
+                .any(|name| name.ends_with(BACKUP))
+            {
+                let problem = format!(
+                    "another release has written backups under {other}: upgrade its job, and delete these files"
+                );
+                return Err(io::Error::other(problem));
+            }
+        }
+        Ok(())
+    }
+
     fn check_unchanged(&self, path: &Path, mode: Put<'_>) -> io::Result<()> {
         match mode {
-            Put::Replace(etag) if bare(wait(self.0.whole.head(path))?.e_tag.as_deref()) != etag => {
+            Put::Replace(etag)
+                if bare(wait_for(0, self.0.whole.head(path))?.e_tag.as_deref()) != etag =>
+            {
                 Err(io::Error::other(CHANGED_MEANWHILE))
             }
             Put::New | Put::Replace(_) => Ok(()),
@@ -161,6 +193,7 @@ impl Bucket {
     }
 
     fn put_whole(&self, path: &Path, bytes: PutPayload, mode: Put<'_>) -> io::Result<()> {
+        let size = bytes.content_length() as u64;
         if let Put::Replace(etag) = mode {
             // MinIO ignores the condition if the file was deleted.
             self.check_unchanged(path, mode)?;
@@ -169,7 +202,7 @@ impl Bucket {
                 version: None,
             });
             let put = self.0.whole.put_opts(path, bytes.clone(), condition.into());
-            match block_in_place(|| Handle::current().block_on(put)) {
+            match within(size, put)? {
                 Ok(_) => return Ok(()),
                 // Some stores refuse every condition. Then only a last look is left.
                 Err(object_store::Error::Precondition { .. }) => {}
@@ -178,7 +211,7 @@ impl Bucket {
             }
         }
         self.check_unchanged(path, mode)?;
-        wait(self.0.whole.put(path, bytes)).map(drop)
+        wait_for(size, self.0.whole.put(path, bytes)).map(drop)
     }
 }
 
@@ -212,14 +245,20 @@ impl Storage for Bucket {
     }
 
     fn list_hidden(&self, prefix: &str) -> io::Result<Vec<Hidden>> {
+        self.check_one_prefix()?;
         // An upload that is completed between the two lists is then in one of them.
         let uploads = self.unfinished_uploads(prefix)?;
         Ok([uploads, self.hidden_versions(prefix)?].concat())
     }
 
+    fn list_versions(&self, prefix: &str) -> io::Result<Vec<Hidden>> {
+        self.hidden_versions(prefix)
+    }
+
     fn get(&self, name: &str, version: Option<&str>) -> io::Result<(Box<dyn Read>, String)> {
         let (path, options) = (self.path(name)?, GetOptions::new().with_version(version));
-        let found = wait(
+        let found = wait_for(
+            0,
             self.0
                 .whole
                 .get_opts(&path, options.clone().with_head(true)),
@@ -265,7 +304,7 @@ impl Storage for Bucket {
     }
 
     fn delete(&self, name: &str) -> io::Result<()> {
-        match wait(self.0.whole.delete(&self.path(name)?)) {
+        match wait_for(0, self.0.whole.delete(&self.path(name)?)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             deleted => deleted,
         }
@@ -363,8 +402,8 @@ impl Read for Download {
         if self.part.is_empty() && !self.rest.is_empty() {
             let end = self.rest.end.min(self.rest.start + S3_PART_BYTES);
             let options = self.options.clone().with_range(Some(self.rest.start..end));
-            let part = wait(self.bucket.0.whole.get_opts(&self.path, options))?;
-            self.part = wait(part.bytes())?;
+            let part = wait_for(0, self.bucket.0.whole.get_opts(&self.path, options))?;
+            self.part = wait_for(end - self.rest.start, part.bytes())?;
             self.rest.start = end;
         }
         (&mut self.part).reader().read(buffer)
@@ -373,6 +412,24 @@ impl Read for Download {
 
 fn wait<T>(call: impl Future<Output = object_store::Result<T>>) -> io::Result<T> {
     block_in_place(|| Handle::current().block_on(call)).map_err(|why| failed(&why))
+}
+
+/// Like [`wait`], for a call about one file with so many bytes. So one file that hangs does not hold the job for long.
+fn wait_for<T>(bytes: u64, call: impl Future<Output = object_store::Result<T>>) -> io::Result<T> {
+    within(bytes, call)?.map_err(|why| failed(&why))
+}
+
+fn within<T>(bytes: u64, call: impl Future<Output = T>) -> io::Result<T> {
+    let time = S3_WAIT_MIN + S3_WAIT_PER_MIB * u32::try_from(bytes >> 20).unwrap_or(u32::MAX);
+    let answer = block_in_place(|| {
+        Handle::current().block_on(async { tokio::time::timeout(time, call).await })
+    });
+    answer.map_err(|_| {
+        io::Error::other(format!(
+            "the store has not answered for this file in {} s",
+            time.as_secs()
+        ))
+    })
 }
 
 fn failed(why: &object_store::Error) -> io::Error {

@@ -109,6 +109,11 @@ impl Storage for Folder {
                 if etag(&old) != expected {
                     return Err(io::Error::other(super::CHANGED_MEANWHILE));
                 }
+                if path.is_symlink() {
+                    return Err(io::Error::other(
+                        "this is a link, and its target would keep the old bytes: move the file here",
+                    ));
+                }
                 // Who could read the old file can read the new one, as far as the file system lets us say so.
                 drop(std::os::unix::fs::fchown(
                     &draft,

@@ -7,7 +7,7 @@ use crate::error::BackupError;
 use crate::limits::S3_PATIENT;
 use std::fmt::{self, Display, Formatter};
 use std::io;
-use std::path::Path;
+use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
 const S3: &str = "s3://";
@@ -64,7 +64,18 @@ impl Location {
     pub fn absolute(&self) -> String {
         let whole = std::path::absolute(&self.0).ok();
         let whole = whole.filter(|_| self.bucket().is_none());
-        whole.map_or_else(|| self.0.clone(), |path| path.display().to_string())
+        let Some(whole) = whole else {
+            return self.0.clone();
+        };
+        let mut plain = PathBuf::new();
+        for part in whole.components() {
+            if part == Component::ParentDir {
+                plain.pop();
+            } else {
+                plain.push(part);
+            }
+        }
+        plain.display().to_string()
     }
 
     /// Returns the path or the URL of a file.

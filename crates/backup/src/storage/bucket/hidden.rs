@@ -36,6 +36,7 @@ struct Page {
     next_key_marker: Option<String>,
     next_version_id_marker: Option<String>,
     next_upload_id_marker: Option<String>,
+    encoding_type: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -182,6 +183,15 @@ impl Bucket {
             let Some(mut page) = self.ask::<Page>([&query[..], &after].concat(), root)? else {
                 return Ok(None);
             };
+            if page
+                .encoding_type
+                .take()
+                .is_some_and(|encoding| !encoding.is_empty())
+            {
+                return Err(io::Error::other(
+                    "the store has encoded the names in its list, unasked",
+                ));
+            }
             let next = [
                 ("key-marker", page.next_key_marker.take()),
                 ("version-id-marker", page.next_version_id_marker.take()),

@@ -61,15 +61,14 @@ pub(crate) async fn give_up(args: &GiveUpArgs, session: &Session) -> Result<(), 
 }
 
 fn row(listed: &Listed) -> Vec<String> {
+    let problem = one_line(listed.problem.as_deref().unwrap_or_default());
     let health = match listed.health {
         Health::Good => "good".to_owned(),
         Health::Verified => "verified".to_owned(),
         Health::OldShares => "needs old shares".to_owned(),
         Health::SharesGone => "ITS SHARES ARE GONE".to_owned(),
-        Health::Bad => format!(
-            "BAD: {}",
-            one_line(listed.problem.as_deref().unwrap_or_default())
-        ),
+        Health::RecordsMissing => format!("LATER RECORDS ARE MISSING: {problem}"),
+        Health::Bad => format!("BAD: {problem}"),
     };
     let early = if listed.early { ", early" } else { "" };
     let backup = listed.backup.as_ref();

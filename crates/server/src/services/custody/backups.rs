@@ -167,7 +167,7 @@ impl<'a> Backups<'a> {
         } else if self.state.places().jobs().planned().is_empty() {
             "run `conclave backup take --to PLACE --encrypt`, best as a schedule (manual: Backups)"
         } else {
-            "bring its backup job back (manual: Backups)"
+            "correct what its backup job reports, or start one (manual: Backups)"
         }
     }
 }
