@@ -300,6 +300,10 @@ form_cluster() {
     done
     expect 0 '' as admin custody init "${custodians[@]/#/--custodian=}" --threshold 2 --out "$work/shares"
     with_shares confirm
+    # A node that lags knows no set of shares yet, and so gets no share.
+    for node in "${nodes[@]}"; do
+        wait_until has_seal "$node" '\(un\)\?sealed'
+    done
     with_shares unseal
     expect 0 '' as admin access add 'allow admin user on *'
     expect 0 '' as admin key create test/first --protection hsm
