@@ -203,7 +203,7 @@ def unique_constraint(w: World) -> object:
 
 @feature
 def check_constraint(w: World) -> object:
-    """`CheckConstraint` or `Computed` on the attribute, except `IS NULL`"""
+    """`CheckConstraint` or `Computed` on the attribute, except tests for NULL and upper limits of `length`"""
     return users(w, __table_args__=(sa.CheckConstraint("length(email) > 3"),))[0].__name__
 
 

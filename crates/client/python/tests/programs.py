@@ -8,7 +8,21 @@ from typing import Any
 from uuid import uuid4
 
 from hypothesis import strategies as st
-from sqlalchemy import Integer, String, UniqueConstraint, Uuid, delete, insert, lambda_stmt, orm, select, text, update
+from sqlalchemy import (
+    Index,
+    Integer,
+    String,
+    UniqueConstraint,
+    Uuid,
+    delete,
+    func,
+    insert,
+    lambda_stmt,
+    orm,
+    select,
+    text,
+    update,
+)
 from sqlalchemy.exc import IntegrityError
 from sqlalchemy.orm import foreign, mapped_column, relationship
 from sqlalchemy.orm.exc import StaleDataError
@@ -72,14 +86,22 @@ SHAPES = st.builds(
     Shape,
     primary_key=st.sampled_from(["generated", "given", "random"]),
     kind=st.sampled_from(list(VALUES)),
-    unique=st.sampled_from(["flag", "no", "constraint", "flag", "no"]),
+    unique=st.sampled_from(["flag", "no", "constraint", "partial", "flag", "no", "partial"]),
     keys=st.sampled_from(["one", "person", "tenant"]),
     deferred=_mostly(False, True),
     ignores_updates=_mostly(False, True),
     keyed_notes=st.booleans(),
     expire_on_commit=st.booleans(),
 )
-_ACTIONS = 2 * ("add", "rotate", "add", "search", "load") + ("change", "remove", "retire", "move", "forget")
+_ACTIONS = 2 * ("add", "rotate", "add", "search", "load") + (
+    "hide",
+    "fragment",
+    "change",
+    "remove",
+    "retire",
+    "move",
+    "forget",
+)
 STEPS = st.builds(
     list.__add__, st.lists(_steps("add"), min_size=2, max_size=3), st.lists(_steps(*_ACTIONS), min_size=8, max_size=14)
 )
@@ -93,6 +115,9 @@ class Program:
         self.version, self.has_retired = 1, False
         self.Note = world.model("Note", id=_key(), tag=mapped_column(Integer), body=world.secret())
         self.User = self._user(world.base, notes=self._notes())
+        if shape.unique == "partial":
+            value, shown = self.User.value_index if world.client else self.User.value, self.User.hidden == 0
+            Index("shown", value, unique=True, sqlite_where=shown, postgresql_where=shown)
         self._sessions = {}
         for schema in SCHEMAS:
             engine = world.engine.execution_options(schema_translate_map={None: schema})
@@ -107,8 +132,8 @@ class Program:
         shape = self.shape
         is_eager = step.action == "load" and shape.keyed_notes and step.style % len(LOADERS) > 0
         needs_update = shape.ignores_updates and step.action in ("add", "move")
-        needs_entries = self.has_retired and step.action in ("add", "change", "remove", "search")
-        return is_eager or needs_update or needs_entries or step.action == "forget"
+        needs_entries = self.has_retired and step.action in ("add", "change", "hide", "remove", "search")
+        return is_eager or needs_update or needs_entries or step.action in ("forget", "fragment")
 
     def run(self, number: int, step: Step) -> object:
         session = self._sessions[step.schema]
@@ -131,7 +156,7 @@ class Program:
         rows = [
             {"tag": 2 * number + at, "firm": "f", "login": f"p{step.row}", "value": it} for at, it in enumerate(values)
         ]
-        rows = rows[: 1 + step.style % 2]
+        rows = [{**row, "hidden": 0} for row in rows[: 1 + step.style % 2]]
         if self.shape.primary_key == "given":
             rows = [{**row, "id": step.row + 4 * at} for at, row in enumerate(rows)]
             rows = [row for row in rows if session.scalar(select(self.User.tag).filter_by(id=row["id"])) is None]
@@ -149,6 +174,35 @@ class Program:
                 user.value = values[0]
             if step.style % 2:
                 user.id = uuid4() if self.shape.primary_key == "random" else 1000 + number
+
+    def hide(self, session: Any, number: int, step: Step, values: list[Any]) -> None:
+        """Takes a row out of a partial index. Perhaps another row gets its value, and perhaps the first comes back."""
+        users = session.scalars(select(self.User).order_by(self.User.tag)).all()
+        if not users or self.shape.ignores_updates:
+            return
+        user = users[step.row % len(users)]
+        user.hidden = 1
+        session.flush()
+        if step.style % 3 != 1:
+            self.rotate(session, number, step, values)
+            key = {"id": 2000 + number} if self.shape.primary_key == "given" else {}
+            session.add(self.User(tag=2 * number, firm="f", login="p0", hidden=0, value=user.value, **key))
+            session.flush()
+        if step.style % 4 == 1:
+            session.execute(update(self.User).filter_by(tag=user.tag).values(hidden=0))
+        elif step.style % 4 != 3:
+            user.hidden = 0
+
+    def fragment(self, session: Any, number: int, step: Step, values: list[Any]) -> object:
+        """Names an encrypted column by text."""
+        User, Note, other = self.User, self.Note, orm.aliased(self.Note, name="n")
+        queries = [
+            select(other.tag).where(text("n.body = :body")),
+            select(User.tag).join(User.notes).where(text("body = :body")),
+            select(Note.tag).where(text("body = :body and tag in (select tag from note)")),
+            select(func.count()).select_from(User).group_by("value"),
+        ]
+        return sorted(session.scalars(queries[step.style % len(queries)], {"body": f"{CANARY} 0"}))
 
     def remove(self, session: Any, number: int, step: Step, values: list[Any]) -> object:
         found = (self.User.firm == "f", self.User.value == values[0])
@@ -223,6 +277,7 @@ class Program:
             tag=mapped_column(Integer),
             firm=mapped_column(String),
             firm_size=mapped_column(Integer),
+            hidden=mapped_column(Integer),
             login=mapped_column(String),
             value=self.world.secret(shape.kind, unique=shape.unique == "flag", deferred=shape.deferred, **options),
             notes=notes,

@@ -27,7 +27,9 @@ from conclave.sqlalchemy import (
     _loading,
     _model,
     _rules,
+    _scopes,
     _source,
+    _text,
     _types,
     _unique,
 )
@@ -123,6 +125,8 @@ FAULTS: dict[str, Any] = {
     "a placeholder can be hashed": mock.patch.object(_types.Ciphertext, "__hash__", object.__hash__),
     "a unique constraint on ciphertext is accepted": mock.patch.object(_rules, "check_table", _nothing),
     "uniqueness ends at a rotation": mock.patch.object(_unique, "_check", _nothing),
+    "another column of a unique index changes unseen": mock.patch.object(_scopes, "check", _nothing),
+    "fragments of text are not checked": mock.patch.object(_text, "check_fragment", _nothing),
     "the binding is not checked": mock.patch.object(_binding, "_check", _nothing),
     "a search asks for retired versions": mock.patch.object(_index, "_used_versions", _all_versions),
     "a search misses rows of retired versions": mock.patch.object(_index, "_used_versions", lambda *_: ()),

@@ -69,7 +69,7 @@ class FromPlain(ColumnCase):
         self.check(plain_rows=ROWS)
         encrypt_column(self.session, Note.body, progress=after_page, page_rows=10)
         self.assertEqual(seen, [(10, 26), (20, 26), (26, 26)])
-        with self.calls():
+        with self.calls("decrypt", "mac", "encrypt"):
             self.assertEqual(encrypt_column(self.session, Note.body), Progress(26, 26, 0, (ROWS,)))
 
     def test_no_statement_has_plaintext(self) -> None:

@@ -1,16 +1,17 @@
 """Encrypts and decrypts many values in one batch."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 from sqlalchemy.orm import Session
 
 from conclave._items import Item
-from conclave.errors import CallError, InvalidArgument, KeyErased, NotFound
+from conclave.errors import CallError, InvalidArgument, KeyDisabled, KeyErased, NotFound
 from conclave.sqlalchemy import _codecs, _field, _index
 from conclave.sqlalchemy._calls import call, ok
 from conclave.sqlalchemy._field import ERASED, Cell, ColumnError, Field, Row
-from conclave.sqlalchemy._format import SCHEMA_MARK
+from conclave.sqlalchemy._format import ERASED_MARK, SCHEMA_MARK
 from conclave.sqlalchemy._types import Ciphertext
 
 Cells = Sequence[tuple[Field, Row, str]]
@@ -34,12 +35,34 @@ class Sealed(NamedTuple):
 
 def decrypt(session: Session, cells: Cells) -> list[object]:
     """Returns the value of each cell, `None` or `ERASED`. Raises the first other error."""
-    return checked(cells, try_to_decrypt(session, cells).values)
+    values, earlier = try_to_decrypt(session, cells)
+    if leaving := [at for at in earlier if leaves_key(Cell(*cells[at]))]:
+        # The state of a person's key also counts for values that have not yet moved to it.
+        keys = {at: cells[at][0].key(cells[at][1]) for at in leaving}
+        states = key_states(session, keys.values())
+        for at, key in keys.items():
+            if isinstance(states[key], KeyErased | KeyDisabled):
+                values[at] = ERASED if isinstance(states[key], KeyErased) else states[key]
+    return checked(cells, values)
+
+
+def leaves_key(cell: Cell) -> bool:
+    """Whether a value of the previous binding is to move to its person's key from another one."""
+    field, row, _ = cell
+    if not field.declared.person or not field.previous or any(row[name] is None for name in field.own_bound):
+        return False
+    return field.key(row) != field.previous.key(row)
+
+
+def key_states(session: Session, keys: Iterable[str]) -> dict[str, object]:
+    """What each key answers to a use. This needs no permission beside `encrypt`."""
+    names = list(dict.fromkeys(keys))
+    return dict(zip(names, call(session, "encrypt_many", [Item(b"", name) for name in names]), strict=True))
 
 
 def checked(cells: Cells, values: list[Any]) -> list[object]:
-    for cell, value in zip(cells, values, strict=True):
-        if isinstance(value, CallError):
+    if any(issubclass(kind, CallError) for kind in set(map(type, values))):
+        for cell, value in zip(cells, values, strict=True):
             ok(Cell(*cell), value)
     return values
 
@@ -47,16 +70,20 @@ def checked(cells: Cells, values: list[Any]) -> list[object]:
 def try_to_decrypt(session: Session, cells: Cells, *, any_key: bool = False) -> Opened:
     # Each write of an encrypted value clears the plain column. So a value in that column is the newer one.
     values = [row[it.plain if it.plain and row[it.plain] is not None else it.attribute] for it, row, _ in cells]
-    places = [at for at, value in enumerate(values) if type(value) is Ciphertext]
+    places = []
+    for at, value in enumerate(values):
+        if type(value) is Ciphertext:
+            if value.data == ERASED_MARK:
+                values[at] = ERASED
+            else:
+                places.append(at)
+    again = {}
     for at, value in zip(places, _open(session, [cells[at] for at in places], any_key), strict=True):
         values[at] = value
-    again = {
-        at: (previous, row, schema)
-        for at in places
-        if cells[at][0].previous and isinstance(values[at], MISMATCHES)
-        for field, row, schema in [cells[at]]
-        if (previous := field.previous) and all(row[name] is not None for name in previous.bound)
-    }
+        if (previous := cells[at][0].previous) and isinstance(value, MISMATCHES):
+            _, row, schema = cells[at]
+            if all(row[name] is not None for name in previous.bound):
+                again[at] = previous, row, schema
     for at, value in zip(again, _open(session, list(again.values()), any_key), strict=True):
         values[at] = value
     return Opened(values, set(again))
@@ -100,6 +127,9 @@ def _open(session: Session, cells: Cells, any_key: bool) -> list[object]:
         else:
             messages.append((field, row, "", data))
     results = call(session, "decrypt_many", _field.items(messages, any_key=any_key))
+    if set(map(type, results)) == {bytes}:
+        with suppress(*_codecs.FAILURES):
+            return [cell[0].codec.decode(result) for cell, result in zip(cells, results, strict=True)]
     return [
         _decode(cell, result) if type(result) is bytes else ERASED if isinstance(result, KeyErased) else result
         for cell, result in zip(cells, results, strict=True)

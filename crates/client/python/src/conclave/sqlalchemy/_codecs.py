@@ -1,8 +1,8 @@
 """The types that an encrypted column can hold, and their bytes (docs/internals/format/column.md)."""
 
 import json
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
 from datetime import date, datetime, timezone
 from decimal import Decimal
 from enum import Enum
@@ -27,6 +27,8 @@ class Codec:
     """Of the column that `replaces` names."""
     from_plain: Callable[[Any], Any] = lambda raw: raw
     """Converts what the driver reads from that column. If something would be lost, it fails or converts nothing."""
+    plain_spellings: Mapping[str, object] | None = field(default=None, compare=False)
+    """Of an enum: the member for each text that the column may have."""
 
 
 def codec_of(kind: type) -> Codec | None:
@@ -97,7 +99,9 @@ def _enum(kind: type[Enum]) -> Codec:
     def decode(name: bytes) -> Enum:
         return kind[name.decode()]
 
-    return Codec(_of(kind), encode, decode, encode, lambda: types.Enum(kind), _parsed(lambda name: kind[name]))
+    # SQLAlchemy stores names, or with `values_callable` values.
+    members = {str(member.value): member for member in kind} | dict(kind.__members__)
+    return Codec(_of(kind), encode, decode, encode, lambda: types.Enum(kind), lambda raw: members[str(raw)], members)
 
 
 _CODECS: dict[type, Codec] = {

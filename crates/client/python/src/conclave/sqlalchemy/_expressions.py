@@ -9,6 +9,7 @@ from sqlalchemy import (
     BindParameter,
     BooleanClauseList,
     ColumnClause,
+    CompoundSelect,
     Delete,
     FromClause,
     Insert,
@@ -18,9 +19,10 @@ from sqlalchemy import (
     TextualSelect,
     Update,
 )
+from sqlalchemy.orm import RelationshipProperty
 from sqlalchemy.sql import operators, visitors
 
-from conclave.sqlalchemy._field import Field
+from conclave.sqlalchemy import _text
 from conclave.sqlalchemy._types import Encrypted, Search, unreadable
 
 
@@ -41,23 +43,25 @@ class Walk:
         self.writes: list[Any] = []
         self._root, self._selected = root, selected
         self._seen: set[Any] = set()
-        self._texts: list[str] = []
-        self._tables: set[Any] = set()
+        self._texts: list[tuple[str, list[set[Any]]]] = []
+        self._names: list[tuple[str, Any, set[Any]]] = []
+        self._statement: Any = None
+        self._froms: list[set[Any]] = [set()]
+        """Of the statement that is being visited, and then of those around it."""
         self._visit(root, ())
-        if self._texts:
-            fields = [it.type.field for table in self._tables for it in table.columns if isinstance(it.type, Encrypted)]
-            for text in self._texts:
-                check_text(text, fields)
+        for text, froms in self._texts:
+            _text.check_fragment(text, froms)
+        for name, statement, sources in self._names:
+            _check_name(name, statement, sources)
 
     def _visit(self, element: Any, where: Sequence[Any]) -> None:
         children = element.get_children()
-        if isinstance(element, Select | Insert | Update | Delete):
-            if element in self._seen:
-                return
-            self._seen.add(element)
-            children = self._of_statement(element, list(children))
-            where = conjuncts(getattr(element, "whereclause", None))
-        elif isinstance(element, BooleanClauseList):
+        if isinstance(element, Select | CompoundSelect | Insert | Update | Delete):
+            if element not in self._seen:
+                self._seen.add(element)
+                self._visit_statement(element, list(children))
+            return
+        if isinstance(element, BooleanClauseList):
             where = [*where, *conjuncts(element)]
         elif isinstance(element, BinaryExpression):
             if isinstance(element.left, ColumnClause) and isinstance(element.right, Null):
@@ -67,14 +71,26 @@ class Walk:
         elif isinstance(element, ColumnClause) and isinstance(element.type, Encrypted):
             raise unreadable(element.type.field)
         elif fragment := _fragment(element):
-            self._texts.append(fragment)
+            # The text of `from_statement` is a whole statement.
+            if re.search(r"[^\W\d]", fragment) and element is not getattr(self._root, "element", None):
+                self._texts.append((fragment, self._froms))
+        elif element.__visit_name__ == "textual_label_reference":
+            self._names.append((element.element, self._statement, self._froms[0]))
         elif isinstance(element, TextualSelect):
             # Its columns only name the results of the text.
             return
         elif isinstance(element, FromClause) and element.named_with_column and hasattr(element, "schema"):
-            self._tables.add(element)
+            self._froms[0].add(element)
         for child in children:
             self._visit(child, where)
+
+    def _visit_statement(self, statement: Any, children: list[Any]) -> None:
+        around = self._statement, self._froms
+        self._statement, self._froms = statement, [_joined(statement), *self._froms]
+        where = conjuncts(getattr(statement, "whereclause", None))
+        for child in self._of_statement(statement, children):
+            self._visit(child, where)
+        self._statement, self._froms = around
 
     def _of_statement(self, statement: Any, children: list[Any]) -> list[Any]:
         if isinstance(statement, Insert | Update):
@@ -96,17 +112,6 @@ def check(expression: Any) -> None:
     """For an expression that SQLAlchemy adds while it compiles a statement. A search there fails later."""
     if hasattr(expression, "get_children"):
         Walk(expression)
-
-
-def check_text(text: str, fields: Iterable[Field]) -> None:
-    """Finds the name of an encrypted column in a piece of SQL. A whole query in the text has its own names."""
-    text = re.sub(r"'[^']*'|\bas\s+\w+", "", text.replace('"', ""), flags=re.IGNORECASE)
-    if re.search(r"\bselect\b", text, re.IGNORECASE):
-        return
-    for field in fields:
-        table, column = re.escape(field.sql_column.table.name), re.escape(field.sql_column.name)
-        if re.search(rf"(\b{table}\.|(?<![\w.:])){column}\b(?!\s*[.(]|\s+is\s+(not\s+)?null)", text, re.IGNORECASE):
-            raise unreadable(field)
 
 
 def conjuncts(condition: Any) -> list[Any]:
@@ -144,15 +149,33 @@ def _refuse(columns: Iterable[Any]) -> None:
 
 
 def _check_order(statement: Any) -> None:
-    """`order_by("email")` and `group_by("email")` name a column or a label by text. So do fragments of SQL."""
+    """A fragment of SQL in ORDER BY or GROUP BY can name an entry of the SELECT list, also by its place."""
     for clause in (*getattr(statement, "_order_by_clauses", ()), *getattr(statement, "_group_by_clauses", ())):
         for part in visitors.iterate(clause):
             for term in _fragment(part).split(","):
                 first = term.strip().partition(" ")[0].strip('"')
                 selected = enumerate(statement.selected_columns.items(), 1)
                 _refuse(column for place, (key, column) in selected if first in (key, str(place)))
-            if isinstance(name := getattr(part, "element", None), str):
-                _refuse(column for key, column in statement.selected_columns.items() if key == name)
-                for column in (it for source in statement.columns_clause_froms for it in source.columns):
-                    if isinstance(column.type, Encrypted) and name in (column.key, column.type.field.attribute):
-                        raise unreadable(column.type.field)
+
+
+def _check_name(name: str, statement: Any, froms: Iterable[Any]) -> None:
+    """For a string in place of a column, as in `order_by("email")`, `over(order_by="email")` or `distinct("email")`."""
+    selected = getattr(statement, "selected_columns", {})
+    if name in selected:
+        _refuse([selected[name]])
+        return
+    for column in (it for source in froms for it in source.columns if isinstance(it.type, Encrypted)):
+        if name in (column.key, column.type.field.attribute):
+            raise unreadable(column.type.field)
+
+
+def _joined(statement: Any) -> set[Any]:
+    """The tables that relationships bring into a statement."""
+    earlier = getattr(statement, "_memoized_select_entities", ())
+    joins = [join for part in (statement, *earlier) for join in getattr(part, "_setup_joins", ())]
+    return {
+        table
+        for target, *_ in joins
+        if isinstance(getattr(target, "property", None), RelationshipProperty)
+        for table in (target.comparator.entity.selectable, *target.property.mapper.tables)
+    }

@@ -6,14 +6,17 @@ from weakref import WeakKeyDictionary
 from sqlalchemy import Connection
 from sqlalchemy.orm import InstanceState, Mapper, Session
 
-from conclave.sqlalchemy import _pickling, _rules, _writes
-from conclave.sqlalchemy._model import Model
+from conclave.sqlalchemy import _index, _pickling, _rules, _scopes, _writes
+from conclave.sqlalchemy._field import ColumnError, Field
+from conclave.sqlalchemy._model import Identity, Model
 from conclave.sqlalchemy._source import Source
 from conclave.sqlalchemy._writes import Placeholder, Write
 
 State = InstanceState[Any]
 
 _flushes: WeakKeyDictionary[Session, dict[State, Write]] = WeakKeyDictionary()
+_scoped: WeakKeyDictionary[Session, dict[tuple[Source, Field], set[State]]] = WeakKeyDictionary()
+"""The rows of a flush that may have become duplicates by another column."""
 
 
 def before_insert(model: Model, _: Mapper[Any], connection: Connection, state: State) -> None:
@@ -36,7 +39,34 @@ def before_update(model: Model, _: Mapper[Any], connection: Connection, state: S
         # The object's own values may be missing or out of date.
         before = model.read(source, [state.identity], lock=True).get(state.identity)
     if values or before:
-        _hold(state, Write(state.session, model, source, values, before))
+        _hold(state, Write(state.session, model, source, values, before, is_update=True))
+    freed = {field.index: None for field in values if field.index and _index.unique_rules(field)}
+    if freed and state.session._new:
+        # An INSERT of this flush may take the old value, and comes before the new entry.
+        model.write(source, [(row, freed) for row in model.read(source, [state.identity]).values()])
+    _note_scopes(model, source, state)
+
+
+def after_update(model: Model, mapper: Mapper[Any], connection: Connection, state: State) -> None:
+    """Also sees the changes of listeners that have run after `before_update`."""
+    assert state.session
+    after_write(mapper, connection, state)
+    source, write = Source.of(connection), _flushes.get(state.session, {}).get(state)
+    _note_scopes(model, source, state)
+    late = {name: state.attrs[name].history for name in model.bound if name in state.committed_state}
+    late = {name: history for name, history in late.items() if history.has_changes()}
+    # A new object has no identity, also if it takes the place of a deleted row.
+    if not late or not state.has_identity or (write and write.before):
+        return
+    if unknown := [name for name, history in late.items() if not history.deleted]:
+        raise ColumnError(
+            f"a listener has changed `{unknown[0]}`, to which {model.fields[0]} is bound, and its old value is not "
+            "loaded: add the listener before the model is first used"
+        )
+    write = write or Write(state.session, model, source, {}, is_update=True)
+    for row in model.read(source, [_identity(state)]).values():
+        write.before = {**row, **{name: next(iter(history.deleted)) for name, history in late.items()}}
+        _flushes.setdefault(state.session, {})[state] = write
 
 
 def after_write(_mapper: Mapper[Any], _connection: Connection, state: State) -> None:
@@ -46,6 +76,7 @@ def after_write(_mapper: Mapper[Any], _connection: Connection, state: State) -> 
 
 
 def after_rollback(session: Session, _: object) -> None:
+    _scoped.pop(session, None)
     for state, write in _flushes.pop(session, {}).items():
         _restore(state, write)
 
@@ -53,8 +84,20 @@ def after_rollback(session: Session, _: object) -> None:
 def after_flush(session: Session, _: object) -> None:
     writes = _flushes.pop(session, {})
     for state, write in writes.items():
-        write.identity = tuple(write.model.mapper.primary_key_from_instance(state.obj()))
+        write.identity = _identity(state)
     _writes.finish(session, list(writes.values()))
+    for (source, field), states in _scoped.pop(session, {}).items():
+        _scopes.check(session, source, field, [_identity(state) for state in states])
+
+
+def _identity(state: State) -> Identity:
+    return tuple(state.mapper.primary_key_from_instance(state.obj()))
+
+
+def _note_scopes(model: Model, source: Source, state: State) -> None:
+    assert state.session
+    for field in _scopes.affected([field.sql_column for field in model.fields], state.committed_state):
+        _scoped.setdefault(state.session, {}).setdefault((source, field), set()).add(state)
 
 
 def _hold(state: State, write: Write) -> None:

@@ -6,7 +6,11 @@ from functools import lru_cache
 SCHEMA_MARK = b"\xff\x02"
 """Begins a value that is bound to its schema. No message begins like this."""
 
+ERASED_MARK = b"\xff\x00"
+"""Takes the place of an erased person's value that was still under an earlier key."""
+
 VERSION_BYTES = 4
+ENTRY_BYTES = tuple(VERSION_BYTES + size for size in (32, 48, 64))
 
 
 def context(table: str) -> dict[str, str]:

@@ -28,6 +28,8 @@ class Lookup:
     items: list[Item]
     found: list[dict[int, bytes]] = field(default_factory=list)
     """For each item, its entries by version. That of the primary version is first."""
+    key_ids: dict[str, object] = field(default_factory=dict)
+    """The key to which each name has led."""
 
     @staticmethod
     def to_search(cell: Cell, value: object) -> "Lookup":
@@ -60,8 +62,9 @@ def look_up(session: Session, lookups: Sequence[Lookup]) -> None:
     """Gets the entries under the versions that the node offers, in one call."""
     codes = iter(call(session, "mac_many", [item for lookup in lookups for item in lookup.items]))
     for lookup in lookups:
-        for _ in lookup.items:
+        for item in lookup.items:
             code = ok(f"the index of {lookup.cell.field}", next(codes))
+            lookup.key_ids[item.key] = code.key_id
             lookup.found.append({it.version: index_entry(it.version, it.mac) for it in (code, *code.other_versions)})
 
 
@@ -90,13 +93,10 @@ def complete(session: Session, source: Source, lookups: Sequence[Lookup], *, new
         # While the index moves to another key, a version may be that of the other key.
         is_of_another = any(version in has for has in lookup.found) and _is_final(code)
         if not is_of_another:
-            target = lookup.cell.field
-            step = (
-                "remove `replaces` after its run, and run encrypt_column again"
-                if target.plain
-                else "run encrypt_column"
+            ok(
+                f"rows of {lookup.cell.field} still have version {version} of the index key, so run encrypt_column",
+                code,
             )
-            ok(f"rows of {target} still have version {version} of the index key, so {step}", code)
 
 
 def _is_final(code: object) -> bool:

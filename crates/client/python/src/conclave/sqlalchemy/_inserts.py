@@ -8,7 +8,7 @@ from sqlalchemy.engine import Result
 from sqlalchemy.engine.result import null_result
 from sqlalchemy.orm import Mapper, ORMExecuteState
 
-from conclave.sqlalchemy import _writes
+from conclave.sqlalchemy import _selects, _writes
 from conclave.sqlalchemy._model import Identity, Model, among, parts
 from conclave.sqlalchemy._source import Source
 from conclave.sqlalchemy._writes import Write
@@ -79,7 +79,7 @@ def _returning(state: ORMExecuteState, model: Model, source: Source, writes: lis
     }
     found: dict[Identity, Any] = {}
     for part in parts([write.identity for write in writes]):
-        frozen = state.session.execute(query.where(among(key, part)), execution_options=options).freeze()
+        frozen, _ = _selects.freeze(state.session.execute(query.where(among(key, part)), execution_options=options))
         found |= {tuple(row[-len(key) :]): row for row in frozen()}
     result = frozen.with_new_rows([found[write.identity] for write in writes])()
     return result.columns(*range(len(result.keys()) - len(key)))

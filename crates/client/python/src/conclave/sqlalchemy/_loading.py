@@ -47,7 +47,7 @@ class Page:
             self._go_last(context)
             return
         states, self._states = self._states, {}
-        schema_of = cache(lambda query, field: _source(query).schema(field))
+        schemas = cache(lambda query, model: _schemas(_source(query), model))
         waiting = {
             state: (model, fields, query)
             for state, (model, query, _) in states.items()
@@ -56,9 +56,10 @@ class Page:
         try:
             rows = _find_rows(waiting)
             cells = [
-                (field, row, schema_of(query, field))
+                (field, row, schema_of[field])
                 for state, row in rows.items()
-                for _, fields, query in [waiting[state]]
+                for model, fields, query in [waiting[state]]
+                for schema_of in [schemas(query, model)]
                 for field in fields
             ]
             values = iter(_cells.decrypt(context.session, cells))
@@ -80,6 +81,10 @@ class Page:
 
 def _source(query: QueryContext) -> Source:
     return Source.of_statement(query.session, query.query, query.bind_arguments, query.execution_options)
+
+
+def _schemas(source: Source, model: Model) -> dict[Field, str]:
+    return {field: source.schema(field) for field in model.fields}
 
 
 def _sealed(model: Model, state: State) -> list[Field]:
@@ -106,11 +111,15 @@ def _find_rows(waiting: Waiting) -> dict[State, Row]:
             lacking[model, query].append(state)
     for (model, query), states in lacking.items():
         rows = model.read(_source(query), [state.identity or () for state in states])
+        needed = {*model.bound, *(field.plain for field in model.fields if field.plain)}
         for state in states:
             if row := rows.get(state.identity or ()):
                 # The query's own ciphertext opens only if this is the same row.
                 queried = {it.attribute: state.dict[it.attribute] for it in waiting[state][1] if not it.plain}
                 found[state] = {**row, **queried}
+            elif not _changed(model, state) and state.dict.keys() >= needed:
+                # DELETE … RETURNING
+                found[state] = state.dict
     return found
 
 

@@ -3,12 +3,12 @@
 from copy import copy
 from functools import partial
 from typing import Any
-from weakref import WeakKeyDictionary
+from weakref import WeakKeyDictionary, WeakSet
 
 from sqlalchemy import Column, LargeBinary, Table, event
 from sqlalchemy.orm import MappedColumn, Mapper, Session, deferred, mapped_column
 
-from conclave.sqlalchemy import _bulk, _codecs, _flushing, _loading, _pickling, _rules, _statements, _unique
+from conclave.sqlalchemy import _bulk, _codecs, _flushing, _loading, _pickling, _rules, _scopes, _statements, _unique
 from conclave.sqlalchemy._field import ERASED, Binding, ColumnError, Declaration, Field
 from conclave.sqlalchemy._model import Model
 from conclave.sqlalchemy._types import Encrypted, Plain
@@ -106,6 +106,7 @@ def _field(mapper: Mapper[Any], attribute: str, column: Column[Any], declared: D
         if name not in mapper.columns or isinstance(mapper.columns[name].type, Encrypted):
             raise ColumnError(f"{field} names `{name}`, which is no plain column of {mapper.class_.__name__}")
         mapper.columns[name].info[_rules.BINDS] = name, field
+    _rules.FIELDS.setdefault(table.name, WeakSet()).add(field)
     if declared.person:
         table.metadata.info.setdefault(_rules.PEOPLE, []).append(mapper.columns[declared.person])
     added: list[Column[Any]] = []
@@ -135,8 +136,8 @@ def _listen(mapper: Mapper[Any], mapped: type) -> None:
         event.listen(mapper, name, partial(_loading.loaded, model), raw=True)
     event.listen(mapper, "before_insert", partial(_flushing.before_insert, model), raw=True)
     event.listen(mapper, "before_update", partial(_flushing.before_update, model), raw=True)
-    for name in ("after_insert", "after_update"):
-        event.listen(mapper, name, _flushing.after_write, raw=True, insert=True)
+    event.listen(mapper, "after_insert", _flushing.after_write, raw=True, insert=True)
+    event.listen(mapper, "after_update", partial(_flushing.after_update, model), raw=True, insert=True)
     event.listen(mapper, "pickle", partial(_pickling.expire, model), raw=True)
     getstate = _pickling.without_plaintext(model, getattr(mapped, "__getstate__", vars))
     mapped.__getstate__ = getstate  # type: ignore[assignment]
@@ -152,5 +153,7 @@ _bulk.guard_session_methods()
 event.listen(Session, "do_orm_execute", _statements.execute)
 event.listen(Session, "after_flush", _flushing.after_flush, insert=True)
 event.listen(Session, "after_soft_rollback", _flushing.after_rollback)
+event.listen(Session, "before_commit", _scopes.before_commit)
 event.listen(Session, "before_commit", _unique.before_commit)
+event.listen(Session, "after_transaction_end", _scopes.after_transaction_end)
 event.listen(Session, "after_transaction_end", _unique.after_transaction_end)

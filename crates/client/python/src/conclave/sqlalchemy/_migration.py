@@ -13,7 +13,7 @@ from conclave.sqlalchemy._field import ERASED, Cell, ColumnError, Row
 from conclave.sqlalchemy._index import Lookup
 from conclave.sqlalchemy._model import Changes, Identity, Model, has
 from conclave.sqlalchemy._source import Source
-from conclave.sqlalchemy._types import Ciphertext, Encrypted
+from conclave.sqlalchemy._types import Ciphertext, Encrypted, stored
 
 PAGE_ROWS = 1_000
 
@@ -30,7 +30,7 @@ class Progress:
     last: Identity | None = None
     """The primary key of the last visited row. Give it as `after` to go on from there."""
     cleared: int = 0
-    """The written rows whose plain value became NULL, because their person is erased."""
+    """The written rows whose value was removed, because their person is erased and it was not under their key."""
 
 
 def encrypt_column(
@@ -44,9 +44,9 @@ def encrypt_column(
 ) -> Progress:
     """Brings all rows of an encrypted attribute up to date, and commits after each page. You can stop and repeat it.
 
-    If the attribute `replaces` a plain column, this moves the values out of that column, and sets those of erased
-    people to NULL. Otherwise it re-encrypts and re-indexes the values with today's binding and the primary versions of
-    their keys, and clears the index entries of erased values.
+    This re-encrypts and re-indexes the values with today's binding and the primary versions of their keys, and clears
+    the index entries of erased values. If the attribute `replaces` a plain column, it moves the values out of that
+    column. It removes the values of erased people that are still plain, or under an earlier key.
     With an `AsyncSession`, call `await session.run_sync(encrypt_column, attribute)`.
 
     Args:
@@ -76,7 +76,7 @@ def encrypt_column(
             visited=done.visited + len(page),
             written=done.written + len(written),
             last=next(reversed(page)),
-            cleared=done.cleared + sum(new[field.attribute] is None for _, new in written if field.plain),
+            cleared=done.cleared + sum(_is_removed(new.get(field.attribute, True)) for _, new in written),
         )
         if progress:
             progress(done)
@@ -97,8 +97,8 @@ class _Table:
             source = self._source()
             source.require_transaction()
             self._schema = source.schema(self._field)
-            if self._field.plain:
-                _binding.before_write(self._session, source, [self._field])
+            if self._field.plain and not self._any_key:
+                _binding.before_migration(self._session, source, self._field)
             statement = self._model.select().with_only_columns(func.count()).where(self._after(after))
             return int(source.execute(statement).scalar_one())
 
@@ -122,6 +122,7 @@ class _Table:
                 changes = [(row, new) for row, new in changes if identity(row) in same]
                 changes += self._changes(row for key, row in now.items() if key not in same)
                 self._model.write(source, changes)
+                _binding.forget_entries(source, self._field)
                 if self._field.plain:
                     # A row that is encrypted already may have the same value under another version.
                     lookups = [self._lookups[identity(row)] for row, _ in changes if identity(row) in self._lookups]
@@ -134,7 +135,8 @@ class _Table:
         raise ColumnError(
             self._duplicate(changes)
             or f"a constraint of the table refuses the new form of {self._field}: "
-            "check that its columns allow NULL, also the plain one, and run encrypt_column again"
+            "check that its columns allow NULL, also the plain one, and that no two rows in a unique index have the "
+            "same value. Then run encrypt_column again"
         )
 
     def _duplicate(self, changes: Changes) -> str | None:
@@ -157,15 +159,20 @@ class _Table:
 
     def _changes(self, rows: Iterable[Row]) -> Changes:
         field = self._field
-        cells = [self._cell(row) for row in rows if not field.plain or field.previous or row[field.plain] is not None]
+        cells = [self._cell(row) for row in rows]
         opened = _cells.try_to_decrypt(self._session, cells, any_key=self._any_key)
         values = list(zip(cells, _cells.checked(cells, opened.values), strict=True))
         readable = {at: (cell, value) for at, (cell, value) in enumerate(values) if value is not ERASED}
         for cell, value in readable.values():
             self._check_is_kept(cell, value)
-        sealed = _cells.encrypt(self._session, list(readable.values()), clear_erased=bool(field.plain))
+        sealed = _cells.encrypt(self._session, list(readable.values()), clear_erased=True)
         changes: Changes = []
-        for (at, (cell, _)), (new, lookup) in zip(readable.items(), sealed, strict=True):
+        for (at, (cell, value)), (new, lookup) in zip(readable.items(), sealed, strict=True):
+            is_plain = field.plain and cell.row[field.plain] is not None
+            if value is not None and new[field.attribute] is None and not is_plain:
+                if not (self._any_key or (at in opened.earlier and _cells.leaves_key(cell))):
+                    continue  # The value's own key was erased a moment ago.
+                new[field.attribute] = Ciphertext(_format.ERASED_MARK)
             if at in opened.earlier or any(_differs(cell.row[name], new[name]) for name in new):
                 changes.append((cell.row, new))
             if lookup:
@@ -190,6 +197,10 @@ class _Table:
 
     def _source(self) -> Source:
         return Source.of(self._session.connection(bind_arguments={"mapper": self._model.mapper}))
+
+
+def _is_removed(new: object) -> bool:
+    return stored(new) in (None, _format.ERASED_MARK)
 
 
 def _differs(old: object, new: object) -> bool:

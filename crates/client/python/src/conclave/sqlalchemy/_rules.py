@@ -3,12 +3,13 @@
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any
+from weakref import WeakSet
 
 from sqlalchemy import CheckConstraint, Column, Index, Table
 from sqlalchemy.exc import NoReferenceError
 from sqlalchemy.orm import MappedColumn, Mapper
 
-from conclave.sqlalchemy import _expressions
+from conclave.sqlalchemy import _expressions, _text
 from conclave.sqlalchemy._field import ColumnError, Field
 from conclave.sqlalchemy._types import Encrypted
 
@@ -17,6 +18,9 @@ BINDS = "conclave.binds"
 
 PEOPLE = "conclave.people"
 """In the `info` of a `MetaData`: the columns with the ids of people."""
+
+FIELDS: dict[str, WeakSet[Field]] = {}
+"""By the name of their table."""
 
 
 def declarations(mapped: type) -> Iterator[str]:
@@ -128,8 +132,9 @@ def _held_by(holder: object) -> list[object]:
 
 def _check(user: object, expression: Any, field: Field | None = None) -> None:
     try:
-        _expressions.check(expression)
-        if field and hasattr(expression, "text"):
-            _expressions.check_text(expression.text, [field])
+        if field:
+            _text.check_rule(str(expression), field)
+        else:
+            _expressions.check(expression)
     except ColumnError as error:
         raise ColumnError(f"{user} cannot work: {error}") from None

@@ -5,7 +5,7 @@ from contextlib import suppress
 from itertools import product
 from typing import Any
 
-from sqlalchemy import BinaryExpression, BindParameter, Enum, TypeDecorator, Uuid, literal, select
+from sqlalchemy import BinaryExpression, BindParameter, Enum, Text, TypeDecorator, Uuid, cast, func, literal, select
 from sqlalchemy.orm import ORMExecuteState
 from sqlalchemy.sql import operators
 
@@ -28,6 +28,7 @@ def entries(state: ORMExecuteState, source: Source, searches: Sequence[Found]) -
         _binding.before_search(state.session, source, field)
     lookups = [lookup for _, lookup in wanted]
     _index.look_up(state.session, lookups)
+    _binding.after_look_up(state.session, source, lookups)
     _index.complete(state.session, source, lookups)
     by_search: dict[Search, list[bytes]] = {found.search: [] for found in searches}
     for search, lookup in wanted:
@@ -49,11 +50,32 @@ def _tenants(state: ORMExecuteState, source: Source, found: Found, name: str) ->
         # A named parameter may get another value later, by `params()`.
         if bind.key in parameters or bind.unique:
             value = parameters.get(bind.key, bind.effective_value)
-            return [_as_returned(source, field, tenant, it) for it in (value if bind.expanding else [value])]
+            values = value if bind.expanding else [value]
+            if _has_several_spellings(tenant.type):
+                return _spellings(state, source, field, name, values)
+            return [_as_returned(source, field, tenant, it) for it in values]
     raise ColumnError(
         f"the index of {field} differs for each `{name}`: "
         f"join `{name} == …` or `{name}.in_(…)` to the search by AND, in the same where()"
     )
+
+
+def _has_several_spellings(kind: Any) -> bool:
+    """Whether the database may take different texts as equal, by ignoring case or trailing spaces."""
+    while isinstance(kind, TypeDecorator):
+        kind = kind.impl_instance
+    kinds = [kind, *kind._variant_mapping.values()]
+    return any(getattr(it, "collation", None) or it.__visit_name__ in ("CITEXT", "CHAR", "NCHAR") for it in kinds)
+
+
+def _spellings(state: ORMExecuteState, source: Source, field: Field, name: str, values: Any) -> list[object]:
+    """Each spelling has its own entries, and only the rows know which ones there are."""
+    if state.execution_options.get("autoflush", True):
+        state.session._autoflush()
+    tenant = field.mapper.columns[name]
+    # DISTINCT alone would ignore the same differences.
+    exact = cast(tenant, Text).collate("C") if source.connection.dialect.name == "postgresql" else func.hex(tenant)
+    return list(source.execute(select(tenant, exact).where(tenant.in_(values)).distinct()).scalars())
 
 
 def _as_returned(source: Source, field: Field, tenant: Any, value: object) -> object:

@@ -3,10 +3,11 @@
 from typing import Any
 
 from sqlalchemy import ColumnClause, Label, Select
-from sqlalchemy.engine import Result
-from sqlalchemy.orm import ORMExecuteState
+from sqlalchemy.engine import FrozenResult, Result
+from sqlalchemy.orm import ORMExecuteState, undefer
 
 from conclave.sqlalchemy import _cells
+from conclave.sqlalchemy._model import Model
 from conclave.sqlalchemy._source import Source
 from conclave.sqlalchemy._types import Encrypted, beside
 
@@ -34,7 +35,7 @@ def execute(state: ORMExecuteState, statement: Any, source: Source) -> Result[An
             places = {field.attribute: at} | {name: width + len(added) + n for n, name in enumerate(names)}
             added += [beside(column, name).label(None) for name in names]
             columns.append((at, field, places, source.schema(field)))
-    frozen = state.invoke_statement(statement.add_columns(*added)).freeze()
+    frozen, demands_unique = freeze(state.invoke_statement(statement.add_columns(*added)))
     rows = [list(row) for row in frozen()]
     cells = [
         (field, {name: row[place] for name, place in places.items()}, schema)
@@ -47,8 +48,24 @@ def execute(state: ORMExecuteState, statement: Any, source: Source) -> Result[An
             row[at] = next(values)
     decrypted: list[Any] = [tuple(row) for row in rows]
     result = frozen.with_new_rows(decrypted)().columns(*range(width))
+    result._unique_filter_state = demands_unique
     batch_rows = state.execution_options.get("yield_per")
     return result.yield_per(batch_rows) if batch_rows else result
+
+
+def freeze(result: Result[Any]) -> tuple[FrozenResult[Any], Any]:
+    """Also returns the filter by which a result with joined collections raises, until `unique()` is called."""
+    demands_unique, result._unique_filter_state = result._unique_filter_state, None
+    return result.freeze(), demands_unique
+
+
+def with_plain_columns(statement: Any) -> Any:
+    """The rows of DELETE … RETURNING cannot be read again, so it must also return the columns that are replaced."""
+    entities = [entry._annotations.get("parententity") for entry in statement._returning if entry.is_selectable]
+    plain = [
+        getattr(it.entity, field.plain) for it in entities if it for field in Model(it.mapper).fields if field.plain
+    ]
+    return statement.options(*map(undefer, plain))
 
 
 def _encrypted(entry: Any) -> Any:

@@ -4,13 +4,19 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from sqlalchemy import Connection, CursorResult, Executable
+from sqlalchemy import Connection, CursorResult, Executable, Table, text
 from sqlalchemy.orm import Session
 
 from conclave.sqlalchemy._field import ColumnError, Field
 
 TRANSLATION = "schema_translate_map"
 DEFAULT_SCHEMAS = {"postgresql": "public", "sqlite": "main"}
+BINARY_COLUMN = {
+    "postgresql": "SELECT 1 FROM pg_attribute "
+    "WHERE attrelid = to_regclass(:table) AND attname = :name AND atttypid = to_regtype('bytea')",
+    "sqlite": "SELECT 1 FROM pragma_table_info(:table, coalesce(:schema, 'main')) "
+    "WHERE name = :name AND upper(type) IN ('BLOB', 'BYTEA')",
+}
 
 
 @dataclass(frozen=True)
@@ -40,6 +46,15 @@ class Source:
     def execute(self, statement: Executable, parameters: Any = None) -> CursorResult[Any]:
         options = {TRANSLATION: dict(self.translation) or None}
         return self.connection.execute(statement, parameters, execution_options=options)
+
+    def has_binary_column(self, table: Table, name: str) -> bool:
+        """Asks the database each time, because a migration may add the column while the application runs."""
+        schema, dialect = dict(self.translation).get(table.schema, table.schema), self.connection.dialect
+        names = {"table": table.name, "schema": schema, "name": name}
+        if dialect.name == "postgresql":
+            names["table"] = ".".join(dialect.identifier_preparer.quote(it) for it in (schema, table.name) if it)
+        query = BINARY_COLUMN.get(dialect.name)
+        return query is not None and self.execute(text(query), names).first() is not None
 
     def is_autocommit(self) -> bool:
         driver = self.connection.connection.dbapi_connection

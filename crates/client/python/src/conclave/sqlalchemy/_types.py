@@ -6,11 +6,22 @@ from contextvars import ContextVar
 from typing import Any, NoReturn
 from uuid import uuid4
 
-from sqlalchemy import ColumnClause, ColumnElement, Dialect, LargeBinary, TypeDecorator, and_, bindparam, null, or_
+from sqlalchemy import (
+    ColumnClause,
+    ColumnElement,
+    Dialect,
+    LargeBinary,
+    TypeDecorator,
+    and_,
+    bindparam,
+    cast,
+    null,
+    or_,
+)
 from sqlalchemy.sql import operators
 from sqlalchemy.sql.expression import BinaryExpression
 from sqlalchemy.sql.lambdas import PyWrapper
-from sqlalchemy.types import Boolean, NullType
+from sqlalchemy.types import Boolean, NullType, Text
 
 from conclave.sqlalchemy import _codecs
 from conclave.sqlalchemy._field import ColumnError, Declaration, Field
@@ -86,6 +97,11 @@ class Plain(TypeDecorator[Any]):
     def __repr__(self) -> str:
         return repr(self.impl)
 
+    @property
+    def _type_affinity(self) -> Any:
+        """Tells Alembic that the type is unknown. It would otherwise convert the column, and so change its values."""
+        return NullType
+
     def result_processor(self, dialect: Dialect, coltype: object) -> Any:
         def convert(raw: object) -> object:
             with suppress(*_codecs.FAILURES):
@@ -124,6 +140,12 @@ class Encrypted(TypeDecorator[Any]):
 
     def process_result_value(self, value: bytes | None, dialect: Dialect) -> Ciphertext | None:
         return None if value is None else Ciphertext(value)
+
+    def result_processor(self, dialect: Dialect, coltype: Any) -> Any:
+        """Saves a call for each value, if the driver returns bytes."""
+        if self.impl_instance.result_processor(dialect, coltype):
+            return super().result_processor(dialect, coltype)
+        return lambda value: None if value is None else Ciphertext(value)
 
     def compare_values(self, x: Any, y: Any) -> bool:
         return x is y if isinstance(x, Ciphertext) or isinstance(y, Ciphertext) else bool(x == y)
@@ -166,7 +188,7 @@ class Encrypted(TypeDecorator[Any]):
             if not target.plain:
                 return found
             plain = beside(self.expr, target.plain)
-            return or_(and_(plain.is_(None), found), and_(plain.is_not(None), plain.in_(values)))
+            return or_(and_(plain.is_(None), found), and_(plain.is_not(None), plain_among(target, plain, values)))
 
     comparator_factory = Comparator
 
@@ -179,6 +201,14 @@ def beside(column: Any, name: str) -> ColumnElement[Any]:
     found: ColumnElement[Any] | None = getattr(getattr(column, "entity_namespace", None), name, None)
     if found is None:
         raise unreadable(column.type.field)
+    return found
+
+
+def plain_among(target: Field, plain: Any, values: Sequence[object]) -> ColumnElement[bool]:
+    """Searches the column that is being replaced."""
+    if spellings := target.codec.plain_spellings:
+        return cast(plain, Text).in_([text for text, value in spellings.items() if value in values])
+    found: ColumnElement[bool] = plain.in_(values)
     return found
 
 

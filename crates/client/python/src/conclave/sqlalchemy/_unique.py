@@ -14,6 +14,7 @@ from conclave.sqlalchemy._field import ColumnError, Field
 from conclave.sqlalchemy._index import Lookup
 from conclave.sqlalchemy._model import Identity, Model, parts
 from conclave.sqlalchemy._source import Source
+from conclave.sqlalchemy._types import plain_among
 
 
 class Duplicate(IntegrityError, ColumnError):
@@ -35,7 +36,8 @@ def check(session: Session, source: Source, lookups: Iterable[Lookup], *, with_p
     return unique
 
 
-def after_write(session: Session, source: Source, lookups: Iterable[Lookup]) -> None:
+def after_write(session: Session, source: Source, lookups: Sequence[Lookup]) -> None:
+    _binding.after_look_up(session, source, lookups)
     unique = check(session, source, lookups, with_plain=True)
     if readable := [lookup for lookup in unique if _binding.can_read(source, lookup.cell.field)]:
         _written.setdefault(session, {}).setdefault(source, []).extend(readable)
@@ -96,7 +98,7 @@ def _check_rule(
     if compare_plain:
         plain = model.column(field.plain or "")
         for values in parts([lookup.value for lookup in lookups]):
-            rows = source.execute(statement.add_columns(plain).where(plain.in_(values)))
+            rows = source.execute(statement.add_columns(plain).where(plain_among(field, plain, values)))
             found += [(field.codec.canonical(row[-1]), row[:-1]) for row in rows if field.codec.accepts(row[-1])]
 
     holders: dict[tuple[object, ...], Identity] = {}

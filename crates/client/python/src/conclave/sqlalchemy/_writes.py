@@ -9,16 +9,30 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from sqlalchemy import CHAR, NCHAR, Column, Enum, Insert, TypeDecorator, Uuid, event
+from sqlalchemy import (
+    CHAR,
+    NCHAR,
+    Column,
+    Enum,
+    Insert,
+    LargeBinary,
+    MetaData,
+    Table,
+    TypeDecorator,
+    Uuid,
+    event,
+    func,
+    update,
+)
 from sqlalchemy.orm import Session
 
-from conclave._items import Item, id_text
+from conclave._items import id_text
 from conclave.errors import KeyErased, NotFound
 from conclave.sqlalchemy import _binding, _cells, _unique
-from conclave.sqlalchemy._calls import call
 from conclave.sqlalchemy._field import ERASED, Cell, ColumnError, Field, Row
+from conclave.sqlalchemy._format import ENTRY_BYTES, index_entry
 from conclave.sqlalchemy._index import Lookup
-from conclave.sqlalchemy._model import Changes, Identity, Model, has
+from conclave.sqlalchemy._model import Changes, Identity, Model, among, has, parts
 from conclave.sqlalchemy._source import Source
 from conclave.sqlalchemy._types import Ciphertext
 
@@ -37,6 +51,7 @@ class Write:
     """The old row, if something that values are bound to may change."""
     foreseen: Row | None = None
     """What the values of a new row are bound to, if that is known before the INSERT."""
+    is_update: bool = False
     identity: Identity = ()
     """Set after the ORM's statement."""
     stored: dict[str, object] = field(default_factory=dict)
@@ -99,8 +114,31 @@ def finish(session: Session, writes: Sequence[Write]) -> None:
             changes[write.model, write.source].append((row, write.stored))
     for (model, source), group in changes.items():
         model.write(source, group)
+    _clear_unknown_entries([(write, row) for write, row in late if write.is_update or write.foreseen])
     for source in dict.fromkeys(write.source for write in writes):
         _unique.after_write(session, source, [it for write in writes if write.source == source for it in write.lookups])
+
+
+def _clear_unknown_entries(writes: Sequence[tuple[Write, Row]]) -> None:
+    """The table may have a blind index that this model lacks. Searches notice a missing entry, but no stale one."""
+    groups: dict[tuple[Field, Source], list[Row]] = defaultdict(list)
+    for write, row in writes:
+        for target in write.values:
+            if not target.index:
+                groups[target, write.source].append(row)
+    for (target, source), rows in groups.items():
+        own, name = target.sql_column.table, f"{target.sql_column.name}_index"
+        if all(it.name != name for it in own.columns) and source.has_binary_column(own, name):
+            key = [Column(it.name, it.type) for it in own.primary_key]
+            table = Table(own.name, MetaData(), *key, Column(name, LargeBinary), schema=own.schema)
+            for part in parts([tuple(row[it] for it in target.row_id) for row in rows]):
+                # A column that only happens to have this name keeps its values.
+                stale = (
+                    among(key, part),
+                    func.length(table.c[name]).in_(ENTRY_BYTES),
+                    table.c[name] < index_entry(2**16),
+                )
+                source.execute(update(table).where(*stale).values({name: None}))
 
 
 def _fill_insert(_connection: object, statement: object, many: Any, one: Any, _options: object) -> tuple[Any, ...]:
@@ -188,10 +226,7 @@ def _keep_people(session: Session, moves: Sequence[tuple[Cell, Row]]) -> None:
         goes_to_another = old[person] != new[person] and _is_reference(target, person)
         if not goes_to_another and target.key(old) != target.key(new):
             left[target.key(old)] = cell
-    # This needs no permission beside `encrypt`, and shows whether a key is in use.
-    for cell, result in zip(
-        left.values(), call(session, "encrypt_many", [Item(b"", key) for key in left]), strict=True
-    ):
+    for cell, result in zip(left.values(), _cells.key_states(session, left).values(), strict=True):
         if not isinstance(result, KeyErased | NotFound):
             raise ColumnError(
                 f"{cell} would get another key, and erasing its person would then miss the old one. Keep "
