@@ -180,12 +180,18 @@ class Unique(ChangeCase):
                 setattr(row, name, value)
             session.bulk_save_objects([row])
 
+        def upsert(session: Any, number: int, values: Any) -> None:
+            statement = (postgresql.insert if self.postgres() else sqlite.insert)(User).values(id=number)
+            changes = {User.__mapper__.columns[name]: value for name, value in values.items()}
+            session.execute(statement.on_conflict_do_update(index_elements=["id"], set_=changes))
+
         ways: list[Any] = [
             lambda session, number, values: session.merge(User(id=number, **values)),
             lambda session, number, values: session.execute(update(User).filter_by(id=number).values(**values)),
             lambda session, number, values: session.execute(update(User), [{"id": number, **values}]),
             lambda session, number, values: session.bulk_update_mappings(User, [{"id": number, **values}]),
             save,
+            upsert,
         ]
         for at, way in enumerate(ways):
             for number, values in (1, {"gone": 0}), (2, {"firm": "a"}):
@@ -195,10 +201,6 @@ class Unique(ChangeCase):
             with self.world.session() as session, session.begin():
                 way(session, 3, {"gone": at % 2})
             self.assertEqual(self.sql("SELECT gone FROM users WHERE id = 3"), [(at % 2,)])
-        upsert = (postgresql.insert if self.postgres() else sqlite.insert)(User).values(id=1)
-        self.assertRaises(
-            ColumnError, self.execute, upsert.on_conflict_do_update(index_elements=["id"], set_={"gone": 0})
-        )
         self.assertEqual(self.sql("SELECT org, gone FROM users WHERE id < 3 ORDER BY id"), [("a", 1), ("b", 0)])
 
     def test_a_flush_hands_a_value_to_a_new_row(self) -> None:

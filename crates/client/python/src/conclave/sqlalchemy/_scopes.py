@@ -4,18 +4,18 @@ The database compares entries of one form. So this has work only while a table h
 """
 
 import re
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from typing import Any
 from weakref import WeakKeyDictionary
 
 from sqlalchemy import Index, Update, select
-from sqlalchemy.engine import Result
 from sqlalchemy.orm import ORMExecuteState, Session, SessionTransaction
 
 from conclave.errors import KeyDisabled, PermissionDenied
 from conclave.sqlalchemy import _cells, _index, _unique
 from conclave.sqlalchemy._calls import ok
-from conclave.sqlalchemy._field import Cell, ColumnError, Erased, Field
+from conclave.sqlalchemy._field import Cell, Erased, Field
 from conclave.sqlalchemy._format import index_version
 from conclave.sqlalchemy._model import Identity, Model
 from conclave.sqlalchemy._rules import changes_by_itself
@@ -58,33 +58,23 @@ def check(session: Session, source: Source, field: Field, identities: Sequence[I
     _unique.after_write(session, source, lookups)
 
 
-def execute(state: ORMExecuteState, statement: Any, source: Source, fields: Sequence[Field]) -> Result[Any]:
-    """Executes a bulk statement that affects these fields."""
+@contextmanager
+def checking(state: ORMExecuteState, statement: Any, source: Source, fields: Iterable[Field]) -> Iterator[None]:
+    """Surrounds a bulk statement that affects these fields."""
     session = state.session
-    if not any(_has_several_forms(source, field) for field in fields):
-        return state.invoke_statement()
-    if not isinstance(statement, Update) or statement.table != fields[0].sql_column.table:
-        raise ColumnError(
-            f"this statement could give two rows the same {fields[0]} unseen, while its blind index has old and new "
-            "entries: use a simple update() of the model, or change the objects"
-        )
+    doubtful = [field for field in dict.fromkeys(fields) if _has_several_forms(source, field)]
+    if not doubtful:
+        yield
+        return
     source.require_transaction()
-    model, rows = Model.of(fields[0]), state.parameters
     if state.execution_options.get("autoflush", True):
         session._autoflush()
-    if state.is_orm_statement and rows and not isinstance(rows, Mapping):
-        identities = [model.identity(row) for row in rows]
-    else:
-        query = select(*model.mapper.primary_key).select_from(model.mapper.persist_selectable)
-        query = query.where(*statement._where_criteria)
-        sets = [rows] if isinstance(rows, Mapping) else rows or [{}]
-        identities = [tuple(row) for parameters in sets for row in source.execute(query, parameters)]
+    changed = {field: _watch(state, statement, source, field) for field in doubtful}
     # As in a flush: after an error, the session can only roll back.
     with session._autobegin_t()._begin():
-        result = state.invoke_statement()
-        for field in fields:
-            check(session, source, field, identities)
-    return result
+        yield
+        for field, identities in changed.items():
+            check(session, source, field, identities())
 
 
 def before_commit(session: Session) -> None:
@@ -96,6 +86,26 @@ def before_commit(session: Session) -> None:
 def after_transaction_end(session: Session, transaction: SessionTransaction) -> None:
     if transaction.parent is None:
         _unchecked.pop(session, None)
+
+
+def _watch(state: ORMExecuteState, statement: Any, source: Source, field: Field) -> Callable[[], list[Identity]]:
+    """Runs before the statement. Afterwards, the result names the rows that it may have changed."""
+    model, rows = Model.of(field), state.parameters
+    keys = model.select().with_only_columns(*model.mapper.primary_key)
+    if not isinstance(statement, Update) or statement.table != field.sql_column.table:
+        # An upsert, an alias or a CTE. Only the whole table shows which rows it changes.
+        query = keys.add_columns(*columns(field))
+
+        def scopes() -> dict[Identity, object]:
+            return {tuple(row[: len(model.key)]): row for row in source.execute(query)}
+
+        before = scopes()
+        return lambda: [identity for identity, row in scopes().items() if before.get(identity, row) != row]
+    if state.is_orm_statement and rows and not isinstance(rows, Mapping):
+        return lambda: [model.identity(row) for row in rows]
+    sets = [rows] if isinstance(rows, Mapping) else rows or [{}]
+    found = [tuple(row) for it in sets for row in source.execute(keys.where(*statement._where_criteria), it)]
+    return lambda: found
 
 
 def _is_written(field: Field, column: Any, written: Collection[str]) -> bool:

@@ -45,8 +45,7 @@ def execute(state: ORMExecuteState) -> Result[Any] | None:
     try:
         if is_bulk_insert:
             return _inserts.execute(state)
-        if scoped and not selected:
-            return _scopes.execute(state, statement, source, list(dict.fromkeys(scoped)))
-        return _selects.execute(state, statement, source) if selected else state.invoke_statement()
+        with _scopes.checking(state, statement, source, scoped):
+            return _selects.execute(state, statement, source) if selected else state.invoke_statement()
     finally:
         ENTRIES.reset(token)
