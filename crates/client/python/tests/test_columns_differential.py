@@ -14,6 +14,7 @@ from columns import postgres_url
 from harness import ALL_TESTS, ROOT, slow
 from hypothesis import HealthCheck, Phase, given, seed, settings
 from hypothesis.configuration import set_hypothesis_home_dir
+from hypothesis.errors import FlakyFailure
 from programs import SHAPES, STEPS, Program, Shape, Step
 from sqlalchemy import bindparam
 from twins import world
@@ -137,7 +138,8 @@ FAULTS: dict[str, Any] = {
 class Faults(DifferentialCase):
     def test_each_fault_is_found(self) -> None:
         for name, fault in FAULTS.items():
-            with self.subTest(name), fault, self.assertRaises((AssertionError, ConclaveError)):
+            # With a fault, a program may fail only sometimes, because a node need not offer all versions of a key.
+            with self.subTest(name), fault, self.assertRaises((AssertionError, ConclaveError, FlakyFailure)):
                 self.explore(400, Phase.generate)
 
 
