@@ -173,7 +173,6 @@ class Restore(Disaster):
     @slow
     def test_a_planner_who_may_not_cancel_the_destruction_is_told_the_commands(self):
         world = self.destroy_first_key()
-        shutil.rmtree(world.ops.authority)
         _, restoring, _ = self.begin_undo(world, planner=world.alice)
         for name in "ops", "bob":
             getattr(world, name)(f"enrol {world.alice.home}/invitations/{name}.invitation")

@@ -146,8 +146,12 @@ impl Enrolment<'_> {
             fingerprint(&pending.key.public_key())
         ));
         let ledger = self.authority.ledger_of(Some(invitation.terms.cluster))?;
+        // A restore may have made a new authority on another machine.
+        let is_here = ledger.is_some_and(|ledger| {
+            (invitation.terms.authorities.iter()).any(|authority| ledger.knows(authority))
+        });
         // A custodian who holds the authority must still be seen to ask.
-        let (certificate, authorities) = if ledger.is_some() && !is_custodian {
+        let (certificate, authorities) = if is_here && !is_custodian {
             pending.admit_here(self.authority.open(context).await?)?
         } else {
             pending.ask(invitation, waiting, context).await?

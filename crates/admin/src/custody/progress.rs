@@ -19,12 +19,25 @@ pub fn rank(status: &v1::CustodyStatus) -> impl Ord + use<> {
 }
 
 /// Returns the most advanced status, among those that name the same set of shares as a majority of the answers.
+///
+/// A node that lags may show a handover that was given up, with more approvals than its successor. So most of the answers that name a
+/// handover must name the same one.
 pub(super) fn majority_status(answers: &[Answer<v1::CustodyStatus>]) -> Option<&v1::CustodyStatus> {
     let all = || statuses(answers);
     let has_majority = |own: &&v1::CustodyStatus| {
         2 * all().filter(|other| other.set_id == own.set_id).count() > all().count()
     };
-    all().filter(has_majority).max_by_key(|status| rank(status))
+    let of_set = || all().filter(has_majority);
+    let handovers = || of_set().filter_map(|status| status.handover.as_ref());
+    let is_current = |status: &&v1::CustodyStatus| {
+        status.handover.as_ref().is_none_or(|own| {
+            let same = handovers().filter(|other| other.handover_id == own.handover_id);
+            2 * same.count() > handovers().count()
+        })
+    };
+    of_set()
+        .filter(is_current)
+        .max_by_key(|status| rank(status))
 }
 
 /// Completes "waiting for", from the proposal of a handover until a backup has its result.
