@@ -95,7 +95,8 @@ class Repositories(Watching):
             (old,) = self.files()
             shutil.copy2(old, self.folder / "mirror")
             cli("key destroy a/gone --force")
-            with Process(f"conclave backup take --every 1d --records-every 1s {ERASING}", self.folder / "job.log", cli.variables) as process:
+            line = f"conclave backup take --every 1d --records-every 1s {ERASING}"
+            with Process(line, self.folder / "job.log", cli.variables) as process:
                 until(lambda: cli("key get a/gone")["state"] == "DESTROYED" and status() == "erased")
                 process.says("was also encrypted to age1")
                 shutil.copy2(self.folder / "mirror", old)
