@@ -3,10 +3,11 @@
 use crate::certificate::{Certificate, fingerprint, now};
 use crate::cluster_in_hex;
 use crate::error::PkiError;
-use crate::invitation::{Node, NodeHsm};
+use crate::invitation::Node;
 use crate::key::Token;
 use crate::limits::LEDGER_BYTES_MAX;
-use crate::restore::Restoring;
+use crate::plan::Plan;
+use crate::restoring::Restoring;
 use conclave_env::RemoteIdentity;
 use conclave_input::{Input, Kind};
 use conclave_types::{ClusterId, NodeId, PrincipalName, TimeMs};
@@ -52,24 +53,6 @@ pub enum Stage {
     Introducing,
     /// Nodes trust two, and get certificates of the new one.
     Switching,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Plan {
-    pub admins: Vec<PrincipalName>,
-    pub custodians: Vec<PrincipalName>,
-    pub threshold: u8,
-    pub hsm: NodeHsm,
-    /// The principal of the backup schedule, and its repository.
-    pub backup: Option<(PrincipalName, String)>,
-    /// Whether the schedule encrypts its backups, and erases destroyed keys from them. Plans of 0.2.0 do neither.
-    #[serde(default)]
-    pub protects_backups: bool,
-    /// The nodes that form the cluster. Empty after a restore.
-    pub founders: Vec<Node>,
-    /// See [`crate::NodeTerms::settings`].
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub settings: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -13,9 +13,11 @@ mod ledger;
 pub mod limits;
 mod node_request;
 mod params;
+mod plan;
 mod register;
 mod request;
 mod restore;
+mod restoring;
 mod revocation_list;
 #[cfg(test)]
 mod tests;
@@ -25,12 +27,11 @@ pub use certificate::{Certificate, bundle, fingerprint, fingerprint_of_digest, p
 pub use error::PkiError;
 pub use invitation::{Backup, Invitation, Invitee, Node, NodeHsm, NodeTerms, Terms};
 pub use key::{Signer, Token};
-pub use ledger::{Issued, Ledger, Plan, Stage};
+pub use ledger::{Issued, Ledger, Stage};
 pub use node_request::certificate_request;
 pub use params::site_certificate;
+pub use plan::Plan;
 pub use register::worth_registering;
-pub use restore::{
-    BeforeRestore, PlannerProfile, RestoreDetails, RestoreSource, RestoreTerms, Restoring,
-    UndoneKey,
-};
+pub use restore::{RestoreSource, RestoreTerms};
+pub use restoring::{BeforeRestore, PlannerProfile, RestoreDetails, Restoring, UndoneKey};
 pub use revocation_list::RevocationList;

@@ -2,8 +2,9 @@
 //! (docs/adr/0075).
 
 use crate::certificate::{Certificate, now};
-use crate::ledger::{InvitationState, Issued, Ledger, Plan};
+use crate::ledger::{InvitationState, Issued, Ledger};
 use crate::limits::{ENDED_KEPT_MS, REGISTERED_MAX};
+use crate::plan::Plan;
 use conclave_env::RemoteIdentity;
 use conclave_types::NodeId;
 use serde::{Deserialize, Serialize};

@@ -7,7 +7,7 @@ mod shelf;
 mod volume;
 
 pub(crate) use hostility::Hostility;
-pub(crate) use process::{Process, Writer};
+pub(crate) use process::Process;
 pub(crate) use shelf::{Restored, Shelf};
 pub(crate) use volume::{Object, Volume};
 
@@ -20,6 +20,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use volume::BACKUP;
+
+/// The incarnation whose job runs in a process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Writer {
+    Cluster,
+    /// A restored copy of the cluster. It must change nothing.
+    Rehearsal,
+    /// A restored copy that was told to take the repository over.
+    Heir,
+}
 
 /// Clones are the same store.
 #[derive(Clone)]

@@ -1,7 +1,7 @@
 //! [`Process`]: the store as one process of a backup job sees it.
 
 use super::hostility::{Fate, Mount};
-use super::{State, Store, Write};
+use super::{State, Store, Write, Writer};
 use crate::plan::StoreKind;
 use conclave_backup::storage::{File, Hidden, Lock, Put, Site, Storage, unnamed_draft};
 use parking_lot::MutexGuard;
@@ -11,16 +11,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tempfile::NamedTempFile;
 use tokio::sync::Notify;
-
-/// The incarnation whose job runs in a process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Writer {
-    Cluster,
-    /// A restored copy of the cluster. It must change nothing.
-    Rehearsal,
-    /// A restored copy that was told to take the repository over.
-    Heir,
-}
 
 pub(crate) struct Process {
     store: Store,
