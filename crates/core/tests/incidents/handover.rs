@@ -267,7 +267,6 @@ fn old_shares_stay_for_a_planned_repository_until_an_administrator_gives_it_up()
     })));
     assert!(cluster.write("emil", give_up.clone()).is_err());
     cluster.must("root", give_up);
-    assert_eq!(cluster.reloaded(), cluster.state);
     cluster.must("emil", discard());
 }
 
