@@ -204,6 +204,12 @@ is_all_right() {
     [[ $status == 'All right'* ]]
 }
 
+# Status allows a working job ten minutes, so only the counts say that a backup has all keys.
+is_all_saved() {
+    by ops conclave status --output json |
+        jq --exit-status '[.nodes[].recovery | values | .versions_without_backup + .data_keys_without_backup] | max == 0' && is_all_right
+}
+
 test_planned_nodes() {
     local host module
     module=$("$repository/cluster/dev/softhsm-module.sh")
@@ -479,7 +485,7 @@ test_backups_follow() {
         expect 0 '' on "$host" runuser --user conclave-backup -- conclave renew --endpoint=kms{1,2,3}.example.com:7101
         on "$host" systemctl restart conclaved-backup
     done
-    wait_s=150 wait_until is_all_right
+    wait_s=150 wait_until is_all_saved
     say 'the backups go on at the new addresses'
 }
 
@@ -524,7 +530,7 @@ test_one_burns() {
     on kms2 systemctl stop conclaved-backup
     on kms3 systemctl stop conclaved-backup
     keep_secrets demo/after
-    wait_s=240 wait_until is_all_right
+    wait_s=240 wait_until is_all_saved
     say 'kms1 has burnt, and its replacement takes the backups'
 }
 

@@ -400,7 +400,7 @@ async fn a_restore_that_loses_records_costs_no_evidence() -> Result<()> {
     let said = cluster.run("admin", &line).await?;
     said.must_fail(1, "does not begin with")?;
     ensure!(fs::read(format!("{dir}/checkpoint"))? == checkpoint);
-    // The old backup with the record of its confirmation, and the new one.
-    ensure!(fs::read_dir(format!("{dir}/backups"))?.count() == 3);
+    // The old backup with the record of its confirmation, the new one, and the marker.
+    ensure!(fs::read_dir(format!("{dir}/backups"))?.count() == 4);
     cluster.finish()
 }

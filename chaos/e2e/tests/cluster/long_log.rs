@@ -105,10 +105,12 @@ async fn goes_on_without_archive(cluster: &mut Cluster, dir: &str) -> Result<()>
     let said = cluster
         .admin(&format!("cluster backup --to {dir}/backups"))
         .await?;
-    // The backup, and the record of its confirmation. No segment.
-    let names = fs::read_dir(format!("{dir}/backups"))?.count();
+    // The backup, the record of its confirmation, and the marker. No segment.
+    let files = fs::read_dir(format!("{dir}/backups"))?.flatten();
+    let is_personal_data = |file: &fs::DirEntry| file.path().extension() == Some("part".as_ref());
+    let names = files.filter(|file| !is_personal_data(file)).count();
     ensure!(
-        said.contains("archived:      131072") && names == 2,
+        said.contains("archived:      131072") && names == 3,
         "{said}"
     );
     let new = cluster.add("add --learner --name late").await?;

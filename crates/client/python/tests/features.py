@@ -1,4 +1,4 @@
-"""One small program for each row in docs/guides/encrypted-columns-features.md. Its docstring is the row."""
+"""One small program for each row in docs/reference/encrypted-columns-features.md. Its docstring is the row."""
 
 import copy
 import enum

@@ -18,7 +18,7 @@ class Features(ClusterCase):
         return None
 
     def test_each_row_is_true(self) -> None:
-        rows = dict(ROW.findall((ROOT / "docs/guides/encrypted-columns-features.md").read_text("utf-8")))
+        rows = dict(ROW.findall((ROOT / "docs/reference/encrypted-columns-features.md").read_text("utf-8")))
         self.assertEqual(list(rows), list(PROGRAMS))
         for name, verdict in rows.items():
             with self.subTest(name):
