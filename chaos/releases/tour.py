@@ -103,6 +103,9 @@ def audit(cli: Cluster) -> None:
     cli("backup take --to encrypted --encrypt")
     cli("backup drill repository")
     cli("backup identity encrypted --out encrypted.identity")
+    cli("backup list encrypted")
+    # No schedule has written there, so this is refused.
+    cli.attempt("backup give-up encrypted --yes")
     # The cluster still runs, so this is refused.
     cli.attempt("backup restore --from encrypted --backup-to none --hsm software --authority restored")
     cli("debug bundle --out bundle.json")

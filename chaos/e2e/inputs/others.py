@@ -136,9 +136,11 @@ ELSEWHERE = {
     "conclave authority recover --out": "it needs a lost authority, and shares its code with `authority invite`",
     "conclave enrol --with-plugin": "it needs a custodian's invitation, and shares its code with `custody keygen`",
     "conclave backup restore --checkpoint": "it needs a lost cluster, and shares its code with `conclaved restore`",
+    "conclave backup list <PLACE>": "it needs a repository, and shares its code with `conclave backup identity`",
+    "conclave backup give-up <PLACE>": "it is only compared with the names that the cluster knows",
     **{
         f"conclave {command} --{option}": "it shares its code with `custody unseal`"
-        for command in ("backup identity", "backup restore")
+        for command in ("backup identity", "backup list", "backup restore")
         for option in ("share", "identity")
     },
 }

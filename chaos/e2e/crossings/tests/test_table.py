@@ -16,7 +16,8 @@ NO_CHANGE = """
     audit list, audit tail, audit export, audit archive, audit witness, audit root, audit prove, audit verify, evidence verify,
     evidence records, cluster plan, cluster members, backup drill, region status, region wait, authority list, backup verify, access list,
     access test, access who, access issuer list, access whoami, proposal list, console passkeys, custody keygen, custody status,
-    region hsm status, audit succession, backup identity, backup restore, debug bundle, manual, completions, dump, form try_key,
+    region hsm status, audit succession, backup identity, backup list, backup restore, debug bundle, manual, completions, dump,
+    form try_key,
     vault Read, vault ReadAsSecrets, vault LookUp, vault Csr, vault ExportPublic, vault Decrypt, vault Rewrap, vault DataKey, vault Hmac,
     vault Sign, vault Verify,
     aws DescribeKey, aws ListKeys, aws GetKeyLastUsage, aws GetParametersForImport, aws GetKeyPolicy, aws PutKeyPolicy, aws ListKeyPolicies,
@@ -36,6 +37,8 @@ NO_CHANGE = """
 ELSEWHERE = {"chaos/releases/test_releases.py": "cluster level", "chaos/e2e/setup/test_day_two.py": "authority recover"}
 # An HSM KEK moves between devices, so the suite with SoftHSM crosses it with restarts, takeovers and restores.
 ELSEWHERE["chaos/e2e/hsm/test_regions.py"] = "region hsm give, region hsm take, region hsm load"
+# It changes no key and no rule, and a restore forgets all planned repositories.
+ELSEWHERE["chaos/e2e/recovery/test_repositories.py"] = "backup give-up"
 
 
 def names(text: str) -> set[str]:

@@ -31,6 +31,10 @@ struct Mistake {
     is_saved: bool,
     /// The store's losses and removals at the last restore.
     judged_at: (u64, u64),
+    /// Whether the last restore took a backup of another incarnation. That hides a loss of the cluster's own until it takes the
+    /// repository back.
+    is_borrowed: bool,
+    has_hidden_loss: bool,
 }
 
 impl MistakesCanBeUndone {
@@ -62,13 +66,15 @@ impl MistakesCanBeUndone {
                 self.watched.push(mistake);
                 continue;
             }
+            let has_lost = before.0 != now.0 || mistake.has_hidden_loss;
             match mistake.undo(view) {
                 Ok(true) => {
                     view.shared.count("mistake undone");
+                    mistake.has_hidden_loss = mistake.is_borrowed && has_lost;
                     self.watched.push(mistake);
                 }
                 Ok(false) => view.shared.count("undo ended by the custodians"),
-                Err(_) if before.0 != now.0 => view.shared.count("undo ended by the store"),
+                Err(_) if has_lost => view.shared.count("undo ended by the store"),
                 Err(why) => {
                     let AuditRecord {
                         sequence,
@@ -110,6 +116,8 @@ impl Mistake {
             versions: versions.filter(is_meant).collect(),
             data_key: data_key.filter(|id| keys.data_key(*id).is_some()),
             is_saved: false,
+            is_borrowed: false,
+            has_hidden_loss: false,
             judged_at: (view.store.losses, view.store.removals),
         };
         (!mistake.is_empty()).then_some(mistake)
@@ -130,6 +138,9 @@ impl Mistake {
             "the records after {file} no longer reach it"
         );
         self.is_saved = is_saved;
+        let members = view.ledger.committed().members().seats();
+        let theirs = replay.state().members().seats();
+        self.is_borrowed = theirs.keys().min() > members.keys().max();
         let keys = replay.state().keys();
         let key = KeyId::from_slice(&self.record.key_id).and_then(|id| keys.by_id(id));
         for number in &self.versions {
