@@ -98,6 +98,10 @@ impl Mistake {
     fn new(view: &mut View<'_>, record: &AuditRecord) -> Option<Self> {
         let state = view.ledger.committed();
         let restored = restore(view, record).ok().flatten()?;
+        // The backup of a restored copy is another history. It does not show what the cluster's own backups can bring back.
+        if is_later_incarnation(restored.replay.state(), state) {
+            return None;
+        }
         let keys = restored.replay.state().keys();
         let key = keys.by_id(KeyId::from_slice(&record.key_id)?)?;
         let data_key = DataKeyId::from_slice(&record.data_key_id);
@@ -138,9 +142,7 @@ impl Mistake {
             "the records after {file} no longer reach it"
         );
         self.is_saved = is_saved;
-        let members = view.ledger.committed().members().seats();
-        let theirs = replay.state().members().seats();
-        self.is_borrowed = theirs.keys().min() > members.keys().max();
+        self.is_borrowed = is_later_incarnation(replay.state(), view.ledger.committed());
         let keys = replay.state().keys();
         let key = KeyId::from_slice(&self.record.key_id).and_then(|id| keys.by_id(id));
         for number in &self.versions {
@@ -167,6 +169,11 @@ fn restore(view: &mut View<'_>, record: &AuditRecord) -> Result<Option<Restored>
         Err(why) if unseal(&held, &with(folders.identity_in_safe())?.custody) => Err(why),
         Err(_) => Ok(None),
     }
+}
+
+/// A restore gives its nodes ids above all earlier ones.
+fn is_later_incarnation(restored: &State, cluster: &State) -> bool {
+    restored.members().seats().keys().min() > cluster.members().seats().keys().max()
 }
 
 /// When this version of the record's key was destroyed, and by which record.
