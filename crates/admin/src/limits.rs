@@ -137,7 +137,7 @@ pub const LOOKS_PER_READ_BACK: u32 = 5;
 pub const SEGMENTS_PER_READ_BACK: usize = 16;
 /// How often one pass of the upkeep looks and acts. An erasure in a bucket with versioning needs five rounds.
 pub const UPKEEP_ROUNDS_MAX: u32 = 8;
-/// After this time, a job reads all backups again that can have destroyed material, and dates its report anew.
+/// After this time, a job reads all backups again that can have destroyed material, and gives its report a new date.
 pub const ERASURE_REPORTS_APART_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// A job remembers so many records that have ended a key. It keeps the early backups before older ones.
 pub const BACKUP_ENDINGS_MAX: usize = 10_000;

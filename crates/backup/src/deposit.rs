@@ -46,7 +46,7 @@ struct Sharing {
 pub struct Deposited {
     pub name: String,
     pub place: String,
-    /// Of all new files.
+    /// The size of all new files.
     pub bytes: u64,
     /// The backup's own file.
     pub stored: Stored,

@@ -21,7 +21,7 @@ const ENDS: [Op; 6] = [
     Op::RemoveKeyMaterial,
     Op::DeleteDataKey,
 ];
-/// What brings key material, or wraps all of it anew.
+/// What brings key material, or re-wraps all of it.
 const BRINGS: [Op; 5] = [
     Op::CreateKey,
     Op::ImportKey,

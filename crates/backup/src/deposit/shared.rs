@@ -17,7 +17,7 @@ pub(super) struct Shared {
     pub(super) listing: Listing,
     /// Only backups for the same recipients can share a file.
     readers: String,
-    /// Of all new files.
+    /// The size of all new files.
     pub(super) bytes: u64,
     /// Each names a file that could not be read.
     pub(super) problems: Vec<String>,

@@ -42,7 +42,7 @@ pub(crate) struct Bucket(Arc<Store>);
 
 struct Store {
     whole: AmazonS3,
-    /// As it was typed.
+    /// The prefix as the operator has typed it.
     named: String,
     prefix: OnceLock<Path>,
     options: ClientOptions,
