@@ -6,6 +6,7 @@ use super::destroyed::{Destroyed, Destruction};
 use super::key::{Key, Versions};
 use super::release::name_after_release;
 use super::sharing::{KeyCopy, check_shareable};
+use super::skipped_versions::last_possible_version;
 use super::version_blocks::BlockOwner;
 use crate::access::Access;
 use crate::audit::{Note, Replayed};
@@ -15,10 +16,7 @@ use crate::erasure::{Cause, Spent};
 use crate::ids::{AuditSequence, DataKeyId, KeyId, TimeMs, VersionNumber};
 use crate::level::Feature;
 use crate::lifecycle::{KeyState, Life};
-use crate::limits::{
-    ALIASES_PER_KEY_MAX, SPARED_DESTRUCTION_WAIT_MS, TAKEOVER_SKIPPED_VERSIONS,
-    VERSIONS_PER_KEY_MAX,
-};
+use crate::limits::{ALIASES_PER_KEY_MAX, SPARED_DESTRUCTION_WAIT_MS};
 use crate::names::{KeyName, KeyringName};
 use crate::refusal::{Refusal, RegionRefusal, SharedThing};
 use crate::rows::Rows;
@@ -66,10 +64,7 @@ impl Keys {
             shared.rows.save_alias(alias_name, &alias);
             self.put_alias(shared, alias_name.clone(), alias);
         }
-        for (version, change) in changes {
-            let (detail, note) = (change.into(), self.key_note(access, &name, version));
-            shared.record_event(entry, Op::ReceiveKey, Note { detail, ..note });
-        }
+        self.record_received(shared, (entry, access), &name, changes);
         Ok(())
     }
 
@@ -338,22 +333,6 @@ impl Keys {
         let keys = self.list(&prefix, None);
         keys.map(|it| (it.info.id, it.info.name.clone())).collect()
     }
-}
-
-/// For level 4. Home may have made versions that this region never got, and their numbers must get no other material. At least half of
-/// the free numbers stay free.
-fn last_possible_version(key: &Key, now: TimeMs) -> VersionNumber {
-    let newest = key.versions.iter().map(|(_, it)| it.created_at).max();
-    let age_ms = now.0.saturating_sub(newest.unwrap_or(now).0);
-    let missed = key
-        .info
-        .rotate_every
-        .and_then(|it| age_ms.checked_div(it.as_ms()));
-    let skipped = u32::try_from(missed.unwrap_or(0))
-        .unwrap_or(u32::MAX)
-        .saturating_add(TAKEOVER_SKIPPED_VERSIONS);
-    let last = key.next_version().0.saturating_sub(1);
-    VersionNumber(last.saturating_add(skipped.min(VERSIONS_PER_KEY_MAX.saturating_sub(last) / 2)))
 }
 
 /// For the audit log: the key itself, and each version whose state has changed.

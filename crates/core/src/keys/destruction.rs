@@ -9,6 +9,7 @@ use crate::audit::Note;
 use crate::entry::Entry;
 use crate::erasure::Cause;
 use crate::ids::{AuditSequence, TimeMs, VersionNumber};
+use crate::level::Feature;
 use crate::lifecycle::{KeyState, Life, Transition};
 use crate::limits::{DESTRUCTION_ROUND_MS, DESTRUCTION_ROUNDS_APART_MS, TICK_WORK_MAX};
 use crate::names::{KeyName, PrincipalName};
@@ -201,12 +202,17 @@ impl Keys {
         let (_, life) = self
             .check_step(name, version, Transition::Destroy)
             .expect("only what can be destroyed waits for its date");
-        let mut count = 0_usize;
+        let (mut count, merges) = (0_usize, shared.has(Feature::Merges));
         self.erase(
             shared,
             (entry, Cause::Destruction),
             (name, version),
-            |key, rows| count = key.mark_destroyed(rows, version, life, &destruction),
+            |key, rows| {
+                if merges {
+                    key.keep_last_lives(version);
+                }
+                count = key.mark_destroyed(rows, version, life, &destruction);
+            },
         );
         (asked, count.max(1))
     }

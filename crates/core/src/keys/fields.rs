@@ -7,6 +7,7 @@ use crate::context::Pairs;
 use crate::ids::{TimeMs, VersionNumber};
 use crate::level::{Feature, Level};
 use crate::lifecycle::KeyState;
+use crate::merge::Past;
 use crate::names::PrincipalName;
 
 later_fields! {
@@ -33,6 +34,7 @@ later_fields! {
             properties: Pairs,
             /// Who has scheduled the destruction of the whole key. A copy takes this name to sites that lack the audit record.
             destruction_asked_by: Option<Box<PrincipalName>>,
+            past: Past,
         }
         // The group of the open level is the last before the simulator's.
         #[cfg(feature = "next-level")]
@@ -48,6 +50,7 @@ later_fields! {
         VersionFields {
             /// Who has scheduled the destruction of this version alone.
             destruction_asked_by: Option<Box<PrincipalName>>,
+            past: Past,
         }
     }
 }

@@ -4,90 +4,26 @@
 use super::Keys;
 use super::data_key::{DataKey, is_wrapped_data_key};
 use super::data_key_life::{DataKeyChange, LifeStep};
+use super::destroyed::{Destroyed, Destruction};
+use super::holdings::{Holding, unscheduled};
 use super::key::{Key, KeyVersion, Usage, Versions};
 use super::release::name_after_release;
 use super::sharing::{KeyCopy, check_shareable};
-use super::states::life_of;
 use super::version_blocks::is_version_number;
 use crate::access::Access;
-use crate::codec;
 use crate::custody::Custodians;
 use crate::entry::Entry;
-use crate::erasure::Spent;
-use crate::ids::{DataKeyId, KeyId, TimeMs, VersionNumber};
+use crate::ids::{AuditSequence, DataKeyId, VersionNumber};
 use crate::level::{Feature, Level};
 use crate::lifecycle::{KeyState, Life, Transition};
-use crate::material::{Material, Wrapped};
+use crate::material::Material;
 use crate::names::{KeyName, KeyringName};
 use crate::refusal::{Refusal, RegionRefusal, SharedThing};
 use crate::shared::Shared;
 use conclave_record::AuditOperation as Op;
 use conclave_record::details::StateChange;
 
-/// Whether home has something that a region holds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Holding<'a> {
-    /// Home has it, or has ended it on purpose.
-    Settled,
-    /// Home has material in this place. Only a node can tell whether it is the same.
-    Material(&'a Wrapped),
-    Lacks,
-    /// Home has something else in its place.
-    Conflict,
-}
-
 impl Keys {
-    pub fn holding_of_version(&self, copy: &KeyCopy, number: VersionNumber) -> Holding<'_> {
-        let Some(key) = self.by_id(copy.info.id) else {
-            return Holding::Lacks;
-        };
-        let kind = |it: &super::KeyInfo| (it.name.keyring(), it.algorithm, it.protection);
-        match key.versions.get(number) {
-            _ if kind(&key.info) != kind(&copy.info) => Holding::Conflict,
-            Some(version) => version
-                .wrapped
-                .as_ref()
-                .map_or(Holding::Settled, Holding::Material),
-            None if key.info.state == KeyState::Destroyed => Holding::Settled,
-            None => Holding::Lacks,
-        }
-    }
-
-    /// The versions, and the whole key (`None`), whose compromise only the region knows. Each comes with its state here. Other states of
-    /// the region may be outdated, but nothing undoes a compromise.
-    pub fn unknown_compromises(&self, copy: &KeyCopy) -> Vec<(Option<VersionNumber>, Life)> {
-        let key = self.by_id(copy.info.id);
-        let key = key.filter(|it| it.info.name.keyring() == copy.info.name.keyring());
-        let versions = copy
-            .versions
-            .iter()
-            .map(|(number, it)| (Some(*number), it.life()));
-        versions
-            .chain([(None, copy.info.life())])
-            .filter(|(_, theirs)| unscheduled(*theirs) == Life::COMPROMISED)
-            .filter_map(|(version, _)| Some((version, life_of(key?, version).ok()?)))
-            .filter(|(_, ours)| {
-                let state = unscheduled(*ours).state;
-                state == KeyState::PreActive || state.allows(Transition::MarkCompromised)
-            })
-            .collect()
-    }
-
-    /// The id under which home keeps a data key of another site. A request that was repeated there has given the same id to another one.
-    pub(crate) fn place_of_data_key(
-        &self,
-        shared: &Shared,
-        id: DataKeyId,
-        theirs: (KeyId, TimeMs),
-    ) -> DataKeyId {
-        let ours = self.data_key(id).filter(|_| shared.has(Feature::Merges));
-        if ours.is_some_and(|it| (it.key, it.created_at) != theirs) {
-            DataKeyId(codec::digest(&("merged-data-key", id, theirs)))
-        } else {
-            id
-        }
-    }
-
     /// Whether a key that comes back must give this name up. A name that was released during the split may have stood for an erased person.
     pub(crate) fn is_name_taken(&self, shared: &Shared, name: &KeyName) -> bool {
         self.spelling_of(name).is_some() || shared.base.has_name(name)
@@ -102,48 +38,6 @@ impl Keys {
         };
         let life = unscheduled(theirs);
         life.after(stop).unwrap_or(life)
-    }
-
-    pub(crate) fn holding_of_data_key(
-        &self,
-        shared: &Shared,
-        id: DataKeyId,
-        theirs: &DataKey,
-    ) -> Holding<'_> {
-        let id = self.place_of_data_key(shared, id, (theirs.key, theirs.created_at));
-        let key = self.by_id(theirs.key);
-        let version = key.and_then(|it| it.versions.get(theirs.version));
-        let is_ended = shared.erasures.spent.get(id) == Some(Spent::Deleted)
-            || key.is_some_and(|it| it.info.state == KeyState::Destroyed)
-            || version.is_some_and(|it| it.state == KeyState::Destroyed);
-        let has_taken_label = || {
-            theirs.life().is_some()
-                && !shared.has(Feature::Merges)
-                && self
-                    .check_unique_labels(theirs.key, &theirs.labels)
-                    .is_err()
-        };
-        // A request that was repeated after a restore may have given the id other material, but not at the same time.
-        let is_same = |it: &DataKey| (it.key, it.created_at) == (theirs.key, theirs.created_at);
-        let is_compromised = |it: &DataKey| Some(it.life()?.reached == KeyState::Compromised);
-        match self.data_key(id) {
-            _ if is_ended => Holding::Settled,
-            Some(ours) if !is_same(ours) => Holding::Conflict,
-            Some(ours) if [ours, theirs].map(is_compromised) == [Some(false), Some(true)] => {
-                Holding::Lacks
-            }
-            Some(ours) if self.opens_only_there(shared, ours, theirs) => Holding::Lacks,
-            Some(_) => Holding::Settled,
-            None if has_taken_label() => Holding::Conflict,
-            None => Holding::Lacks,
-        }
-    }
-
-    /// Whether the other site has re-wrapped a data key, and then stopped the version that still wraps it here.
-    fn opens_only_there(&self, shared: &Shared, ours: &DataKey, theirs: &DataKey) -> bool {
-        let key = self.by_id(ours.key).filter(|_| shared.has(Feature::Merges));
-        let opens = |it: &DataKey| Some(key?.versions.get(it.version)?.state.processes());
-        opens(ours) == Some(false) && opens(theirs) != Some(false)
     }
 
     /// Marks the [`Self::unknown_compromises`]. Returns the key's name if there were any.
@@ -180,7 +74,8 @@ impl Keys {
     }
 
     /// Adds the versions that this cluster lacks. A key that it lacks as a whole comes DISABLED, because its rules do not come with it.
-    /// That of a former home comes SUSPENDED, because nobody can have stopped it elsewhere.
+    /// That of a former home comes SUSPENDED, because nobody can have stopped it elsewhere. What a former home has destroyed comes
+    /// without material, so that its name stays taken and this site can certify it.
     pub(crate) fn take_back(
         &mut self,
         shared: &mut Shared,
@@ -193,8 +88,9 @@ impl Keys {
             .versions
             .iter()
             .filter(|(number, _)| self.holding_of_version(copy, *number) == Holding::Lacks);
+        let record = shared.audit.next();
         let new: Versions = lacking
-            .map(|(number, it)| (*number, returned(it, entry, known.is_some())))
+            .map(|(number, it)| (*number, returned(it, (entry, record), known.is_some())))
             .collect();
         let Some(last) = new.last() else {
             return Ok(());
@@ -202,12 +98,15 @@ impl Keys {
         let is_taken = self.is_name_taken(shared, &copy.info.name);
         let merges = shared.has(Feature::Merges);
         let may_serve = is_of_former_home && !(is_taken && merges);
-        let (is_new, place) = (known.is_none(), (entry, is_taken, may_serve));
+        let (is_new, place) = (known.is_none(), (entry, record, is_taken, may_serve));
         let mut key = known
             .cloned()
             .unwrap_or_else(|| Self::returned_key(place, copy, &new, last));
         for (number, version) in new.iter() {
-            check_version((custodians, shared.level), &key, number, version)?;
+            let is_gone = version.state == KeyState::Destroyed && is_of_former_home && merges;
+            if !(is_gone && is_version_number(number, shared.level)) {
+                check_version((custodians, shared.level), &key, number, version)?;
+            }
             key.versions.insert(number, version.clone());
         }
         let name = key.info.name.clone();
@@ -220,27 +119,22 @@ impl Keys {
         shared
             .capacity
             .check_share(SharedThing::Versions, keyring)?;
-        if known.is_none() {
+        if is_new {
             shared.capacity.check_share(SharedThing::Keys, keyring)?;
             check_shareable(&key, 0, shared.level)?;
-            shared.rows.save_whole_key(&key);
-            self.insert(shared, key);
-        } else {
-            new.iter()
-                .for_each(|_| shared.capacity.add(SharedThing::Versions, keyring, 0));
-            self.update(shared, entry, &name, |ours, rows| {
-                new.iter()
-                    .for_each(|(number, it)| rows.save_version(id, number, it));
-                ours.versions = key.versions;
-            });
         }
-        for (number, _) in new.iter() {
+        let gone = StateChange::new(KeyState::Destroyed, KeyState::Destroyed);
+        let mut destructions =
+            Vec::from_iter((key.info.state == KeyState::Destroyed).then_some((None, gone)));
+        key.record_destructions(shared, entry, &mut destructions);
+        self.put_returned(shared, entry, key, &new);
+        self.record_received(shared, (entry, access), &name, destructions);
+        for (number, version) in new.iter() {
             self.count_new_version(custodians, entry);
-            shared.record_event(
-                entry,
-                Op::HandBackKey,
-                self.key_note(access, &name, Some(number)),
-            );
+            if version.wrapped.is_some() {
+                let note = self.key_note(access, &name, Some(number));
+                shared.record_event(entry, Op::HandBackKey, note);
+            }
         }
         if merges {
             let versions = new.iter().map(|(number, _)| Some(number));
@@ -252,6 +146,28 @@ impl Keys {
             }
         }
         Ok(())
+    }
+
+    /// `new` has the versions of the key that this cluster lacks.
+    fn put_returned(&mut self, shared: &mut Shared, entry: Entry, key: Key, new: &Versions) {
+        let Key { info, versions } = &key;
+        if self.by_id(info.id).is_none() {
+            shared.rows.save_whole_key(&key);
+            self.insert(shared, key);
+            return;
+        }
+        for (number, version) in versions
+            .iter()
+            .filter(|(number, _)| new.get(*number).is_some())
+        {
+            shared
+                .capacity
+                .add(SharedThing::Versions, &info.name.keyring(), 0);
+            shared.rows.save_version(info.id, number, version);
+        }
+        self.update(shared, entry, &key.info.name, |ours, _| {
+            ours.versions = key.versions;
+        });
     }
 
     /// A former home was the last to decide on what only it had. So its destructions stay scheduled.
@@ -320,7 +236,7 @@ impl Keys {
 
     /// The key without its versions. If another key has its name, it gets the name of a released key.
     fn returned_key(
-        (entry, is_name_taken, may_serve): (Entry, bool, bool),
+        (entry, record, is_name_taken, may_serve): (Entry, AuditSequence, bool, bool),
         copy: &KeyCopy,
         new: &Versions,
         last: VersionNumber,
@@ -334,7 +250,8 @@ impl Keys {
             info.primary = last;
         }
         info.set_life(Self::returned_life(info.life(), may_serve));
-        (info.activate_at, info.destruction, info.revision) = (None, None, entry.revision);
+        (info.activate_at, info.revision) = (None, entry.revision);
+        info.destruction = if_done(info.destruction.as_deref(), (entry, record));
         info.fields_mut().is_of_home = false;
         let versions = Versions::default();
         Key { info, versions }
@@ -342,10 +259,14 @@ impl Keys {
 }
 
 /// The version counts as made now, so that the next backup is due. In a key that is in service, it only processes.
-fn returned(theirs: &KeyVersion, entry: Entry, joins_key: bool) -> KeyVersion {
+fn returned(
+    theirs: &KeyVersion,
+    (entry, record): (Entry, AuditSequence),
+    joins_key: bool,
+) -> KeyVersion {
     let mut version = KeyVersion {
         created_at: entry.time,
-        destruction: None,
+        destruction: if_done(theirs.destruction.as_deref(), (entry, record)),
         usage: Usage::default(),
         ..theirs.clone()
     };
@@ -357,9 +278,18 @@ fn returned(theirs: &KeyVersion, entry: Entry, joins_key: bool) -> KeyVersion {
     version
 }
 
-/// The lost home may have cancelled a destruction unheard.
-fn unscheduled(life: Life) -> Life {
-    life.after(Transition::CancelDestruction).unwrap_or(life)
+/// A completed destruction keeps its date, and names a record of this site.
+fn if_done(
+    theirs: Option<&Destruction>,
+    (entry, record): (Entry, AuditSequence),
+) -> Option<Box<Destruction>> {
+    let (at, revision) = (theirs.filter(|it| it.done.is_some())?.at, entry.revision);
+    let done = Some(Destroyed { record, revision });
+    Some(Box::new(Destruction {
+        at,
+        asked: record,
+        done,
+    }))
 }
 
 fn check_version(
@@ -379,17 +309,14 @@ fn check_version(
 }
 
 impl KeyCopy {
-    /// The versions that have material, newest first, in pieces of about `bytes` each.
-    pub(crate) fn pieces(mut self, bytes: usize) -> Vec<Self> {
+    /// The versions that have material, and perhaps the destroyed ones: newest first, in pieces of about `bytes` each.
+    pub(crate) fn pieces(mut self, bytes: usize, with_destroyed: bool) -> Vec<Self> {
         let last = self.versions.last().map(|(number, _)| *number);
         self.info.last_lost = self.info.last_lost.max(last.unwrap_or_default());
         let mut pieces: Vec<(usize, Self)> = Vec::new();
-        for version in self
-            .versions
-            .into_iter()
-            .rev()
-            .filter(|(_, it)| it.wrapped.is_some())
-        {
+        for version in self.versions.into_iter().rev().filter(|(_, it)| {
+            it.wrapped.is_some() || (with_destroyed && it.state == KeyState::Destroyed)
+        }) {
             let size = version.1.bytes();
             match pieces.last_mut() {
                 Some((used, piece)) if used.saturating_add(size) <= bytes => {

@@ -25,15 +25,14 @@ use conclave_record::details::StateChange;
 impl Keys {
     pub(crate) fn facts_of(&self, key: &Key) -> KeyFacts {
         let info = &key.info;
-        let versions = key.versions.iter();
-        let versions = versions.map(|(number, it)| (Some(number), it.life()));
         let rotation = info.rotate_every;
         let rotation = rotation.map_or("no rotation".into(), |it| format!("rotation every {it}"));
         let properties = hex::encode(codec::digest(&info.fields().properties));
         KeyFacts {
             id: info.id,
             name: info.name.clone(),
-            lives: versions.chain([(None, info.life())]).collect(),
+            lives: key.lives().collect(),
+            pasts: key.pasts().collect(),
             labels: info.labels.clone(),
             aliases: self.aliases_of(info.id).cloned().collect(),
             settings: format!("{rotation}, {}, properties {properties:.8}", info.rewrap),
@@ -49,7 +48,7 @@ impl Keys {
     /// Call this before the name of a key, or one of its aliases, changes. `name` may be either.
     pub(super) fn note_base(&self, shared: &mut Shared, name: &KeyName) {
         if let Some(facts) = self.facts_in_split(shared, name) {
-            shared.base.note_key(&mut shared.rows, facts, None);
+            shared.base.note_key(&mut shared.rows, facts);
         }
     }
 

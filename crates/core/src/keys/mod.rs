@@ -14,6 +14,7 @@ mod erase;
 mod erased_backups;
 mod fields;
 mod hand_back;
+mod holdings;
 mod import_job;
 mod imports;
 mod kek;
@@ -25,6 +26,7 @@ mod merging;
 #[cfg(feature = "next-level")]
 mod next_level;
 mod origin;
+mod past;
 mod properties;
 mod received_destructions;
 mod recovery;
@@ -37,6 +39,7 @@ mod room;
 mod rows;
 mod schedule;
 mod sharing;
+mod skipped_versions;
 mod spellings;
 mod states;
 mod tick;
@@ -58,7 +61,7 @@ pub use destructions::{DestroyedMaterial, Destructions};
 pub use erased_backups::{ErasedRows, without_material};
 pub(crate) use fields::level_of_properties;
 pub use fields::{KeyFields, SpecFields, UpdateFields, VersionFields};
-pub use hand_back::Holding;
+pub use holdings::Holding;
 pub use import_job::{ImportJob, ImportMethod, ImportTarget, JobFields, NewImportJob};
 pub use key::{Key, KeyInfo, KeyVersion, KeyView, Usage, VersionView, Versions, WayBack};
 pub(crate) use labels::{check_label_change, describe_labels};
@@ -84,6 +87,7 @@ use crate::audit::Note;
 use crate::custody::Backup;
 use crate::entry::Entry;
 use crate::ids::{ImportJobId, KeyId, TimeMs, VersionNumber};
+use crate::level::Feature;
 use crate::lifecycle::KeyState;
 use crate::limits::WORN_USES;
 use crate::names::KeyName;
@@ -273,7 +277,11 @@ impl Keys {
         self.schedule.remove(key);
         let mut versions = Rows::default();
         let (primary, next) = (key.info.primary, key.info.next_primary());
+        let scheduled = key.scheduled_parts();
         change(key, &mut versions);
+        if shared.has(Feature::Merges) && !key.info.is_of_home() {
+            key.count_cancellations(&mut versions, scheduled);
+        }
         if shared.in_regions.contains(&name.keyring()) {
             key.info.hold_back(primary, next);
         }
@@ -283,9 +291,10 @@ impl Keys {
         shared.rows.save_key(&key.info);
         shared.rows.append(versions);
         self.refresh_rewraps(id);
-        if let Some(before) = facts {
-            let after = self.facts_in_split(shared, name);
-            (shared.base).note_key(&mut shared.rows, before, after.as_ref());
+        if let Some(before) = facts
+            && self.facts_in_split(shared, name).as_ref() != Some(&before)
+        {
+            shared.base.note_key(&mut shared.rows, before);
         }
     }
 

@@ -2,17 +2,36 @@
 
 use super::Keys;
 use super::destroyed::Destruction;
+use super::fields::VersionFields;
 use super::key::Key;
 use super::sharing::KeyCopy;
+use crate::access::Access;
+use crate::audit::Note;
 use crate::entry::Entry;
 use crate::erasure::Cause;
 use crate::ids::{AuditSequence, VersionNumber};
 use crate::level::{Feature, Level};
+use crate::merge::Past;
 use crate::names::{KeyName, PrincipalName};
 use crate::shared::Shared;
+use conclave_record::AuditOperation as Op;
 use conclave_record::details::StateChange;
 
 impl Keys {
+    /// Writes the records that [`Key::record_destructions`] has named.
+    pub(super) fn record_received(
+        &self,
+        shared: &mut Shared,
+        (entry, access): (Entry, &Access),
+        name: &KeyName,
+        changes: Vec<(Option<VersionNumber>, StateChange)>,
+    ) {
+        for (version, change) in changes {
+            let (detail, note) = (change.into(), self.key_note(access, name, version));
+            shared.record_event(entry, Op::ReceiveKey, Note { detail, ..note });
+        }
+    }
+
     /// Call this when the destruction is scheduled.
     pub(super) fn note_asker(
         &mut self,
@@ -42,8 +61,11 @@ impl KeyCopy {
     /// The level that a region must have for this copy, beyond that of regions themselves.
     pub(crate) fn since(&self) -> Level {
         let (fields, versions) = (self.info.fields(), self.versions.iter());
-        let mut askers = versions.map(|(_, version)| &version.later.later.destruction_asked_by);
-        if fields.destruction_asked_by.is_some() || askers.any(Option::is_some) {
+        let mut later = versions.map(|(_, version)| &version.later.later);
+        if fields.destruction_asked_by.is_some()
+            || fields.past != Past::default()
+            || later.any(|fields| **fields != VersionFields::default())
+        {
             fields.since().max(Feature::Merges.level())
         } else {
             fields.since()

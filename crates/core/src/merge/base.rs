@@ -4,7 +4,6 @@ use super::facts::KeyFacts;
 use super::split::Split;
 use crate::codec::{self, Later};
 use crate::ids::{KeyId, VersionNumber};
-use crate::lifecycle::KeyState;
 use crate::names::KeyName;
 use crate::rows::{CorruptRow, RowSink, Rows, StoredRow, Table};
 use crate::rules::{Rule, Scope};
@@ -29,9 +28,7 @@ pub(crate) struct Base {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyBase {
     pub(crate) facts: KeyFacts,
-    /// The versions, and the whole key (`None`), whose destruction the site has cancelled since.
-    pub(crate) cancelled: BTreeSet<Option<VersionNumber>>,
-    /// Those that a returning site has destroyed.
+    /// The versions, and the whole key (`None`), that a returning site has destroyed.
     pub(crate) destroyed: BTreeSet<Option<VersionNumber>>,
     /// Whether a restore has replayed a change of the key.
     pub(crate) is_replayed: bool,
@@ -47,7 +44,6 @@ impl KeyBase {
     fn new(facts: KeyFacts) -> Self {
         Self {
             facts,
-            cancelled: BTreeSet::new(),
             destroyed: BTreeSet::new(),
             is_replayed: false,
         }
@@ -115,24 +111,11 @@ impl Base {
         &self.rules
     }
 
-    /// `after` is `None` if the change is still to come.
-    pub(crate) fn note_key(&mut self, rows: &mut Rows, before: KeyFacts, after: Option<&KeyFacts>) {
-        let is_back = |part| {
-            let state = after.and_then(|it| it.state(part));
-            state.is_some_and(|it| !matches!(it, KeyState::DestroyScheduled | KeyState::Destroyed))
-        };
-        let lives = before.lives.iter();
-        let cancelled: BTreeSet<_> = lives
-            .filter(|(part, it)| it.state == KeyState::DestroyScheduled && is_back(**part))
-            .map(|(part, _)| *part)
-            .collect();
-        let known = self.keys.get(&before.id);
-        if after == Some(&before) || (known.is_some() && cancelled.is_empty()) {
-            return;
+    /// Only the first change counts.
+    pub(crate) fn note_key(&mut self, rows: &mut Rows, before: KeyFacts) {
+        if !self.keys.contains_key(&before.id) {
+            self.put_key(rows, KeyBase::new(before));
         }
-        let mut base = known.cloned().unwrap_or_else(|| KeyBase::new(before));
-        base.cancelled.extend(cancelled);
-        self.put_key(rows, base);
     }
 
     /// Call this before the key changes.
@@ -150,7 +133,7 @@ impl Base {
         }
     }
 
-    /// After a replay: makes the present state the base. Cancellations and released names stay known.
+    /// After a replay: makes the present state the base. Released names stay known.
     pub(crate) fn move_up(
         &mut self,
         rows: &mut Rows,

@@ -13,10 +13,21 @@ pub struct KeyFacts {
     pub name: KeyName,
     /// Of each version, and of the whole key (`None`).
     pub lives: BTreeMap<Option<VersionNumber>, Life>,
+    /// Only of the parts that have one.
+    pub pasts: BTreeMap<Option<VersionNumber>, Past>,
     pub labels: Labels,
     pub aliases: BTreeSet<KeyName>,
     /// The rotation, the re-wrap policy and the properties, in words.
     pub settings: String,
+}
+
+/// What the state of a key, or of a version, no longer shows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Past {
+    /// How often its destruction was cancelled.
+    pub cancellations: u16,
+    /// Its state just before it was destroyed. The other site can still cancel the destruction, and must then keep to this.
+    pub last_life: Option<Life>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +49,10 @@ pub struct DataKeyFacts {
 impl KeyFacts {
     pub(crate) fn state(&self, part: Option<VersionNumber>) -> Option<KeyState> {
         self.lives.get(&part).map(|it| it.state)
+    }
+
+    pub(crate) fn past(&self, part: Option<VersionNumber>) -> Past {
+        self.pasts.get(&part).copied().unwrap_or_default()
     }
 
     /// How a line of the difference begins.

@@ -15,9 +15,8 @@ type Part = Option<VersionNumber>;
 /// One key in both sites.
 pub(crate) struct Keys<'a> {
     pub(crate) base: Option<&'a KeyFacts>,
-    /// Each with the parts whose destruction the site has cancelled.
-    pub(crate) home: (&'a KeyFacts, &'a BTreeSet<Part>),
-    pub(crate) returning: (&'a KeyFacts, &'a BTreeSet<Part>),
+    pub(crate) home: &'a KeyFacts,
+    pub(crate) returning: &'a KeyFacts,
     /// The parts that a site has destroyed which has returned before. No later site cancels that.
     pub(crate) destroyed: &'a BTreeSet<Part>,
     /// Whether home's custodians sign the difference. Otherwise no effect is final.
@@ -27,17 +26,23 @@ pub(crate) struct Keys<'a> {
     pub(crate) is_free: &'a dyn Fn(&KeyName) -> bool,
 }
 
+/// Home has not destroyed the key.
 pub(crate) fn merge_key(keys: &Keys<'_>) -> Vec<Difference> {
-    let (ours, theirs) = (keys.home.0, keys.returning.0);
+    let (ours, theirs) = (keys.home, keys.returning);
     let is_gone = |it: &KeyFacts| it.state(None) == Some(KeyState::Destroyed);
-    // The state of a destroyed key stands for its versions.
-    let parts = (theirs.lives.iter()).take(if is_gone(theirs) { 1 } else { usize::MAX });
-    let mut found: Vec<_> = parts
-        .filter_map(|(part, life)| keys.life(*part, *life))
-        .collect();
-    if !is_gone(ours) && !is_gone(theirs) {
+    let of_part = |(part, life): (&Part, &Life)| match part {
+        // The line of the key stands for the destruction of its versions.
+        Some(_) if is_gone(theirs) => {
+            let is_left = ours.state(*part) != Some(KeyState::Destroyed);
+            keys.life(*part, theirs.past(*part).last_life.filter(|_| is_left)?)
+        }
+        Some(_) | None => keys.life(*part, *life),
+    };
+    let mut found: Vec<_> = theirs.lives.iter().filter_map(of_part).collect();
+    // They lead to the key again if home cancels its destruction.
+    found.extend(keys.aliases());
+    if !is_gone(theirs) {
         found.extend(keys.labels());
-        found.extend(keys.aliases());
         found.extend(keys.listed("name", |it| it.name.as_str()));
         found.extend(keys.listed("settings", |it| &it.settings));
     }
@@ -46,11 +51,14 @@ pub(crate) fn merge_key(keys: &Keys<'_>) -> Vec<Difference> {
 
 impl Keys<'_> {
     fn life(&self, part: Part, theirs: Life) -> Option<Difference> {
-        let side = |life, cancelled: &BTreeSet<Part>| Side {
+        let count = |site: &KeyFacts| site.past(part).cancellations;
+        let all = [self.home, self.returning].into_iter().chain(self.base);
+        let common = all.map(count).min().unwrap_or(0);
+        let side = |life, site| Side {
             life,
-            has_cancelled: cancelled.contains(&part),
+            has_cancelled: count(site) > common,
         };
-        let ours = *self.home.0.lives.get(&part)?;
+        let ours = *self.home.lives.get(&part)?;
         let base = self.base.and_then(|it| it.lives.get(&part)).copied();
         let is_used = (self.is_used_at_home)(part);
         let is_needed = !self.is_signed || is_used || (self.is_wrapping)(part);
@@ -61,15 +69,24 @@ impl Keys<'_> {
         } else {
             theirs
         };
-        let (home, returning) = (side(ours, self.home.1), side(counted, self.returning.1));
-        let merged = merge_life(base, home, returning, is_needed);
+        let (home, returning) = (side(ours, self.home), side(counted, self.returning));
+        // A destruction hides the steps before it.
+        let last = self
+            .returning
+            .past(part)
+            .last_life
+            .filter(|_| theirs.state == KeyState::Destroyed);
+        let before = last.map_or(ours, |last| {
+            merge_life(base, home, side(last, self.returning), is_needed)
+        });
+        let merged = merge_life(base, side(before, self.home), returning, is_needed);
         let is_destroyed = theirs.state == KeyState::Destroyed && ours != theirs;
         let (result, effect) = if is_destroyed && home.has_cancelled {
             let result = "Home has cancelled this destruction, so it is only scheduled again";
             (result.to_owned(), Effect::Destroyed(part, merged, None))
         } else if is_destroyed && self.is_signed {
             let erasure = Erasure {
-                key: self.home.0.id,
+                key: self.home.id,
                 version: part,
                 is_used,
             };
@@ -93,7 +110,7 @@ impl Keys<'_> {
     }
 
     fn labels(&self) -> Vec<Difference> {
-        let (ours, theirs) = (&self.home.0.labels, &self.returning.0.labels);
+        let (ours, theirs) = (&self.home.labels, &self.returning.labels);
         let names: BTreeSet<_> = ours.iter().chain(theirs.iter()).map(|it| it.0).collect();
         let (mut merged, mut found) = (BTreeMap::from(ours.clone()), Vec::new());
         for name in names {
@@ -125,7 +142,7 @@ impl Keys<'_> {
     }
 
     fn aliases(&self) -> Vec<Difference> {
-        let (ours, theirs) = (self.home.0, self.returning.0);
+        let (ours, theirs) = (self.home, self.returning);
         let different = ours.aliases.symmetric_difference(&theirs.aliases);
         let difference = |alias: &KeyName| {
             let has_it = theirs.aliases.contains(alias);
@@ -158,7 +175,7 @@ impl Keys<'_> {
     }
 
     fn listed(&self, what: &str, of: impl Fn(&KeyFacts) -> &str) -> Option<Difference> {
-        let (here, there) = (of(self.home.0), of(self.returning.0));
+        let (here, there) = (of(self.home), of(self.returning));
         let is_news = here != there && self.base.is_none_or(|it| of(it) != there);
         let words = || {
             format!("home keeps its {what} ({here}), and not that of the returning site ({there})")
@@ -167,7 +184,7 @@ impl Keys<'_> {
     }
 
     fn of_key(&self, part: Part, words: &str, effect: Effect) -> Difference {
-        let ours = self.home.0;
+        let ours = self.home;
         Difference::new(&ours.subject(part), words, Some(ours.id), effect)
     }
 }

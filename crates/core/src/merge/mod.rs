@@ -17,7 +17,7 @@ pub(crate) use base::{BASE_ROW, Base, RuleBase};
 pub(crate) use data_key::merge_data_key;
 pub(crate) use difference::{DataKeyStep, Effect};
 pub use difference::{Difference, Summary};
-pub use facts::{DataKeyFacts, KeyFacts};
+pub use facts::{DataKeyFacts, KeyFacts, Past};
 pub(crate) use key::{Keys, merge_key};
 pub use life::{Side, merge_life};
 pub use rule::merge_rule;

@@ -3,7 +3,7 @@
 use super::claim::{Claim, SignedClaim};
 use super::encoded::encoded;
 use crate::codec::{self, Later};
-use crate::ids::{ClusterId, DataKeyId, Fingerprint, Revision, TimeMs};
+use crate::ids::{ClusterId, DataKeyId, Fingerprint, KeyId, Revision, TimeMs};
 use crate::merge::{Basis, DataKeyFacts, KeyBase, KeyFacts, RuleBase};
 use crate::names::{KeyName, KeyringName};
 use crate::rules::Rule;
@@ -46,6 +46,8 @@ pub(crate) struct RuleRange {
     pub(crate) until: Option<Rule>,
     /// Each says whether the site has the rule now.
     pub(crate) rules: BTreeMap<Rule, (bool, RuleBase)>,
+    /// The keys that these rules name, unless they are destroyed.
+    pub(crate) keys: BTreeMap<KeyName, KeyId>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

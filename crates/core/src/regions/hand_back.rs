@@ -53,6 +53,7 @@ pub(crate) fn kept_items(
     keys: &Keys,
     keyring: &KeyringName,
     after: Cursor,
+    with_destroyed: bool,
 ) -> (Vec<Vec<Update>>, Option<Cursor>) {
     let mut page = Page::after(after, keys);
     let is_last = page.copy(keyring);
@@ -69,7 +70,9 @@ pub(crate) fn kept_items(
         let Update::Key(copy) = update else {
             return vec![update];
         };
-        let pieces = copy.pieces(HAND_BACK_PIECE_BYTES).into_iter();
+        let pieces = copy
+            .pieces(HAND_BACK_PIECE_BYTES, with_destroyed)
+            .into_iter();
         pieces.map(|it| Update::Key(it.into())).collect()
     });
     let (mut requests, mut used) = (Vec::<Vec<_>>::new(), 0_usize);

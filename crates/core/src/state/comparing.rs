@@ -4,13 +4,14 @@ use super::State;
 use super::splits::NO_COPY;
 use crate::codec::{self, Later};
 use crate::context::Labels;
-use crate::ids::{DataKeyId, Revision};
+use crate::ids::{DataKeyId, KeyId, Revision};
 use crate::keys::Key;
+use crate::lifecycle::KeyState;
 use crate::limits::STATES_PAGE_BYTES;
 use crate::merge::{Basis, RuleBase};
 use crate::names::{KeyName, KeyringName};
 use crate::regions::{Fence, KeyStates, Role, RuleRange, Source, States, StatesCursor, StatesPage};
-use crate::rules::{EVERY, Identity, Rule};
+use crate::rules::{EVERY, Identity, Rule, Scope};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl State {
@@ -106,6 +107,7 @@ impl State {
             from: from.cloned(),
             until: None,
             rules: BTreeMap::new(),
+            keys: BTreeMap::new(),
         };
         let mut bytes = 0_usize;
         for (rule, states) in all.into_iter().filter(|(it, _)| Some(*it) >= from) {
@@ -120,10 +122,20 @@ impl State {
                 range.until = Some(rule.clone());
                 break;
             }
-            bytes = bytes.saturating_add(codec::encoded_bytes(&(rule, states)));
+            let key = self.key_named_in(rule);
+            bytes = bytes.saturating_add(codec::encoded_bytes(&(rule, states, &key)));
+            range.keys.extend(key);
             range.rules.insert(rule.clone(), states);
         }
         range
+    }
+
+    fn key_named_in(&self, rule: &Rule) -> Option<(KeyName, KeyId)> {
+        let Scope::Key(name) = &rule.scope else {
+            return None;
+        };
+        let info = &self.keys.get(self.keys.spelling_of(name)?)?.info;
+        (info.state != KeyState::Destroyed).then(|| (name.clone(), info.id))
     }
 
     /// Also returns the last item, if the page is full.

@@ -42,6 +42,7 @@ impl State {
             // Home and its regions compare their keys after a disaster.
             && !info.is_of_home()
             && !self.is_shared(&info.name)
+            && self.shared.base.split_of(info.name.keyring_str()).is_none()
             && (self.regions)
                 .unerased(info.name.keyring_str(), done.revision)
                 .is_empty()

@@ -8,6 +8,7 @@ use crate::entry::Entry;
 use crate::ids::Fingerprint;
 use crate::keys::{Key, KeyCopy};
 use crate::level::Feature;
+use crate::lifecycle::KeyState;
 use crate::merge::{Difference, Effect};
 use crate::names::KeyringName;
 use crate::refusal::{Malformation, Refusal};
@@ -116,6 +117,7 @@ impl State {
     /// A key that has lost its name gets the rules that restrict this name.
     fn bind_renamed(&mut self, entry: Entry, copy: &KeyCopy) {
         let (lost, key) = (&copy.info.name, self.keys.by_id(copy.info.id));
+        let key = key.filter(|key| key.info.state != KeyState::Destroyed);
         let Some(given) = key.map(|it| it.info.name.clone()).filter(|it| it != lost) else {
             return;
         };

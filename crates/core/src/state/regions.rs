@@ -7,6 +7,7 @@ use crate::entry::Entry;
 use crate::erasure::Cause;
 use crate::ids::{DataKeyId, Fingerprint};
 use crate::keys::{DataKey, Holding};
+use crate::level::Feature;
 use crate::members::Seat;
 use crate::names::{KeyringName, RegionName};
 use crate::outcome::{Outcome, WriteResult};
@@ -47,7 +48,9 @@ impl State {
         keyring: &KeyringName,
         after: Cursor,
     ) -> (Vec<Vec<Update>>, Option<Cursor>) {
-        kept_items(&self.keys, keyring, after)
+        // The other site of a pair must be able to certify what this one has destroyed.
+        let with_destroyed = self.has(Feature::Merges) && self.regions.partner().is_some();
+        kept_items(&self.keys, keyring, after, with_destroyed)
     }
 
     /// At home: whether it has a data key that a region holds.

@@ -74,7 +74,7 @@ impl State {
         self.begin_split((entry, at), Basis::Unknown, keyrings, home.named());
     }
 
-    /// Call this before the first record is replayed, so that the base notes cancellations.
+    /// Call this before the first record is replayed, so that the base notes which keys and rules the records change.
     pub(super) fn begin_restore_split(&mut self, restoration: &Restoration, entry: Entry) {
         // A restore that goes back on purpose must not get the same changes from its regions.
         let basis = restoration.until.map_or(Basis::Backup, |_| Basis::Unknown);

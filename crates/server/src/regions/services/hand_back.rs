@@ -7,7 +7,9 @@ use crate::limits::LINK_COMMIT_PATIENCE;
 use conclave_core::keys::{Holding, KeyCopy};
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{HandBack, Home, LinkEvent, Reply, Update};
-use conclave_core::{Body, ClusterId, Command, Feature, Fingerprint, Outcome, Refusal, State};
+use conclave_core::{
+    Body, ClusterId, Command, Feature, Fingerprint, KeyState, Outcome, Refusal, State,
+};
 use conclave_keystore::{LinkKeys, Unsealed};
 use conclave_proto::peer::v1::{HandBackReply, RenewRequest};
 use conclave_raft::Replica;
@@ -189,7 +191,9 @@ fn holdings_of<'a>(
     let mut holdings = Vec::new();
     for (number, theirs) in &copy.versions {
         let mut holding = state.keys().holding_of_version(copy, *number);
-        if let Holding::Material(ours) = holding {
+        if let Holding::Material(ours) = holding
+            && theirs.state != KeyState::Destroyed
+        {
             let digest = unsealed.digest_of((&copy.info, *number), ours)?;
             if theirs.wrapped.as_ref().is_none_or(|it| it.blob != digest) {
                 holding = Holding::Conflict;

@@ -1,0 +1,81 @@
+//! The differences in registered data keys.
+
+use super::{BaseOf, Comparison};
+use crate::erasure::Spent;
+use crate::ids::DataKeyId;
+use crate::merge::{DataKeyFacts, DataKeyStep, Difference, Effect, merge_data_key};
+use crate::names::KeyringName;
+use std::collections::BTreeSet;
+
+impl Comparison<'_> {
+    pub(super) fn data_key(&self, theirs: &DataKeyFacts) -> Vec<Difference> {
+        let (keys, shared) = (&self.state.keys, &self.state.shared);
+        let key = keys.by_id(theirs.key);
+        let id = keys.place_of_data_key(shared, theirs.id, (theirs.key, theirs.created_at));
+        let version = key.and_then(|it| it.versions.get(theirs.version));
+        let states = key
+            .map(|it| it.info.state)
+            .into_iter()
+            .chain(version.map(|it| it.state));
+        let is_deleted = shared.erasures.spent.get(id) == Some(Spent::Deleted);
+        let is_current = self.base != BaseOf::Outdated;
+        let (words, effect) = match (keys.data_key(id), states.filter(|it| !it.processes()).min()) {
+            _ if key.is_some_and(|it| it.info.name.keyring() != *self.keyring) => {
+                return Vec::new();
+            }
+            (Some(ours), _) if is_current => {
+                return merge_data_key(&ours.facts(shared, id, self.state.time), theirs);
+            }
+            (None, _) if is_deleted && theirs.is_recovered && is_current => (
+                "the custodians of the returning site have recovered it. It comes back".to_owned(),
+                Effect::DataKey(id, DataKeyStep::Recover),
+            ),
+            (Some(_), _) => return Vec::new(),
+            (None, _) if is_deleted => return Vec::new(),
+            (None, Some(state)) => (
+                format!(
+                    "only the returning site has it, under a key or version that is {state} at home"
+                ),
+                Effect::Listed,
+            ),
+            (None, None) if id != theirs.id => (
+                format!(
+                    "each site has its own under this id. That of the returning site comes back as {id}"
+                ),
+                Effect::Listed,
+            ),
+            (None, None) => (
+                "only the returning site has it. It comes back".to_owned(),
+                Effect::Returns,
+            ),
+        };
+        vec![Difference::new(
+            &format!("data key {}", theirs.id),
+            &words,
+            None,
+            effect,
+        )]
+    }
+
+    pub(super) fn deleted(
+        &self,
+        keyrings: &BTreeSet<KeyringName>,
+        id: DataKeyId,
+    ) -> Option<Difference> {
+        let (keys, shared) = (&self.state.keys, &self.state.shared);
+        let keyring = keys.by_id(keys.data_key(id)?.key)?.info.name.keyring();
+        let (words, effect) = if shared.erasures.spent.get(id) == Some(Spent::Deleted) {
+            (
+                "the returning site has deleted it, but home's custodians have recovered it. It stays",
+                Effect::Listed,
+            )
+        } else {
+            (
+                "the returning site has deleted it. Home does the same",
+                Effect::DataKey(id, DataKeyStep::Delete),
+            )
+        };
+        let difference = Difference::new(&format!("data key {id}"), words, None, effect);
+        keyrings.contains(&keyring).then_some(difference)
+    }
+}

@@ -1,0 +1,94 @@
+//! At home: finds the differences in a page of a returning site. The custodians' list and the merge both come from here.
+
+mod data_keys;
+mod keys;
+mod rules;
+
+use super::State;
+use crate::ids::TimeMs;
+use crate::merge::{Basis, Difference, Effect};
+use crate::names::KeyringName;
+use crate::regions::{Source, States, StatesPage};
+
+/// The site that gives the base of the three-way merge.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum BaseOf {
+    Home,
+    ReturningSite,
+    /// The site is restored to a state before home's base. Its own base counts, except for what it has replayed: that may never
+    /// have reached home.
+    RestoredSite,
+    Nobody,
+    /// The site has a copy that is older than home's state. Only its material counts.
+    Outdated,
+}
+
+struct Comparison<'a> {
+    state: &'a State,
+    keyring: &'a KeyringName,
+    base: BaseOf,
+    /// Whether the site is the other one of a pair.
+    is_signed: bool,
+    since: TimeMs,
+}
+
+impl BaseOf {
+    fn for_item(self, is_replayed: bool) -> Self {
+        if self == Self::RestoredSite && is_replayed {
+            Self::Home
+        } else {
+            self
+        }
+    }
+}
+
+impl State {
+    /// `is_of_pair` is false for a region. The caller has checked that the site may return the page's keyring.
+    pub(super) fn differences(&self, page: &StatesPage, is_of_pair: bool) -> Vec<Difference> {
+        let split = self.shared.base.split_of(page.keyring.as_str());
+        let split = split.filter(|it| is_of_pair || it.is_open());
+        let ours = split.map_or(Basis::Unknown, |it| it.basis);
+        let known = split.and_then(|it| it.keyrings.get(&page.keyring)).copied();
+        // The other site of a pair can only have a copy of this site's own keys.
+        let may_be_ahead = ours == Basis::Backup || (ours == Basis::Copy && !is_of_pair);
+        let base = match page.source {
+            Source::Copy(whole) if may_be_ahead && known < Some(whole) => BaseOf::Home,
+            Source::Home(theirs, _) if is_of_pair && theirs >= ours.max(Basis::Backup) => {
+                BaseOf::ReturningSite
+            }
+            Source::Home(_, through) if ours == Basis::Copy && Some(through) < known => {
+                BaseOf::RestoredSite
+            }
+            Source::Home(..) if ours > Basis::Unknown => BaseOf::Home,
+            Source::Home(..) if is_of_pair => BaseOf::Nobody,
+            Source::Copy(_) | Source::Home(..) => BaseOf::Outdated,
+        };
+        // A site that has taken its keyrings back does not know when the other one took them.
+        let since = split.filter(|_| !matches!(base, BaseOf::ReturningSite | BaseOf::Nobody));
+        let it = Comparison {
+            state: self,
+            keyring: &page.keyring,
+            base,
+            is_signed: is_of_pair,
+            since: since.map(|it| it.at).unwrap_or_default(),
+        };
+        let found: Vec<_> = match &page.states {
+            States::Keys(keys, data_keys) => {
+                let keys = keys.iter().flat_map(|key| it.key(key));
+                keys.chain(data_keys.iter().flat_map(|key| it.data_key(key)))
+                    .collect()
+            }
+            States::Rules(_) | States::Deleted(..) if base == BaseOf::Outdated => Vec::new(),
+            States::Rules(range) => it.rules(range),
+            States::Deleted(keyrings, ids) => ids
+                .iter()
+                .filter_map(|id| it.deleted(keyrings, *id))
+                .collect(),
+        };
+        let words = "the returning site has shared it, but home never got it. It stays that site's own, and is no longer shared";
+        let apart = page.never_received.iter();
+        let apart =
+            apart.map(|it| Difference::new(&format!("keyring {it}"), words, None, Effect::Listed));
+        apart.chain(found).collect()
+    }
+}
