@@ -171,7 +171,8 @@ impl Faults {
         let site = self
             .rng
             .random_range(usize::from(is_link)..world.sites.len());
-        if self.active.contains_key(&(site, is_link)) {
+        // The end of a link's fault would also end the cut.
+        if self.active.contains_key(&(site, is_link)) || (is_link && self.cut.0) {
             return;
         }
         let machine = world.sites[site]

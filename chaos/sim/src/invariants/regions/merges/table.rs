@@ -14,8 +14,8 @@ impl Merge<'_> {
         let [base, new, old] = self.before().map(|it| it.get(subject));
         let is_returned = |key: &usize| !self.new_site().has(&Subject::Key(*key));
         match subject {
-            _ if self.is_part_of_destroyed(subject) => vec![new],
             Subject::Key(_) | Subject::Version(..) => self.states(subject),
+            _ if self.is_part_of_destroyed(subject) => vec![new],
             Subject::DataKey(number) => self.data_key(*number),
             Subject::Alias(name) => self.alias(name),
             Subject::Rule(text) => self.rule(text),
@@ -66,18 +66,30 @@ impl Merge<'_> {
     fn states(&self, subject: &Subject) -> Values {
         let [base, new, old] = self.before().map(|it| it.state(subject));
         let range = match (new, old) {
-            (None, None | Some(State::Destroyed)) => return vec![None],
+            (None, None) => return vec![None],
             (None, Some(old)) => self.returned(subject, old),
             (Some(new), None) if self.has_destroyed_namesake(subject) => {
                 new.max(State::Disabled)..=new.max(State::Disabled)
             }
             (Some(new), None) => new..=new,
             (Some(State::Destroyed), Some(_)) => State::Destroyed..=State::Destroyed,
+            // The key may come out only scheduled, and its versions then have the states from before its destruction.
+            (Some(new), Some(_)) if self.is_part_of_destroyed(subject) => {
+                let last = self.last_acknowledged(subject).unwrap_or(new);
+                self.of_both(subject, [base.unwrap_or(new), new, last])
+            }
             (Some(_), Some(State::Destroyed)) => self.erased(subject),
             (Some(new), Some(old)) => self.of_both(subject, [base.unwrap_or(new), new, old]),
         };
         let states = State::ALL.into_iter().filter(|it| range.contains(it));
         states.map(|it| Some(Value::State(it))).collect()
+    }
+
+    /// The last state that a caller of the older site has seen, although a destruction may hide it now.
+    fn last_acknowledged(&self, subject: &Subject) -> Option<State> {
+        let changes = self.record.changes_of(self.older(), subject);
+        let last = changes.filter_map(Change::state).last();
+        last.or(self.record.base.state(subject))
     }
 
     /// Whether the older site has made a key with the name of this one, and has destroyed it. The name may stand for an erased person.
@@ -156,8 +168,6 @@ impl Merge<'_> {
             revoked(self.older(), old),
             revoked(self.newer, new),
             has_scheduled.then_some(old.min(Disabled)),
-            // The older site has cancelled only its own destruction.
-            (base != Scheduled && new == Scheduled).then_some(Scheduled),
         ];
         let most = hidden.into_iter().flatten().fold(least, State::max);
         let is_off_here = revoked(self.newer, new) == Some(Deactivated) || new == Deactivated;
@@ -197,6 +207,9 @@ impl Merge<'_> {
         let sites = [self.new_site(), self.old_site()];
         // Unlike a key, a data key that is DEACTIVATED still opens for everybody.
         let states = sites.iter().filter_map(|it| it.state(&subject));
+        // A picture lacks the data keys under a destroyed version.
+        let is_hidden = self.new_site().has(&subject) && !self.old_site().has(&subject);
+        let states = states.chain(self.last_acknowledged(&subject).filter(|_| is_hidden));
         let strictest = states.max_by_key(|it| (*it == State::Compromised, *it));
         if strictest.is_none() || is_deleted(self.newer) || is_deleted(self.older()) {
             return vec![None];
@@ -234,9 +247,7 @@ impl Merge<'_> {
         let [base, new, old] = self.before().map(|it| it.has(&subject) == restricts);
         let value = |is_strict: bool| (is_strict == restricts).then_some(Value::Present);
         let mut changes = self.record.changes_of(self.older(), &subject);
-        let place = text.rsplit(' ').next().unwrap_or_default();
-        // No rule can name an alias.
-        if self.new_site().has(&Subject::Alias(place.to_owned())) {
+        if self.names_alias(text) {
             vec![value(new)]
         } else if new || (old && !base) || self.inherited_rules().contains(&subject) {
             vec![value(true)]
@@ -247,9 +258,16 @@ impl Merge<'_> {
         }
     }
 
+    /// No rule can name an alias.
+    fn names_alias(&self, rule: &str) -> bool {
+        let place = rule.rsplit(' ').next().unwrap_or_default();
+        self.new_site().has(&Subject::Alias(place.to_owned()))
+    }
+
     /// The restricting rules of each name that a key has lost, for its new name.
     pub(super) fn inherited_rules(&self) -> Vec<Subject> {
         let losers = (0..self.record.keys.len()).filter(|it| self.has_lost_name(*it));
+        let losers = losers.filter(|key| !self.old_site().has_destroyed(&Subject::Key(*key)));
         let names = losers.filter_map(|it| self.old_site().name(it).zip(self.merged.name(it)));
         let inherit = |(lost, given): (&str, &str), subject: &Subject| {
             let Subject::Rule(text) = subject else {
@@ -260,7 +278,10 @@ impl Merge<'_> {
                 .filter(|it| it.starts_with("deny "))?;
             Some(Subject::Rule(format!("{start}{given}")))
         };
-        let rules = || self.merged.facts.keys();
+        // The merged site cannot have the rule itself if the name is an alias there.
+        let is_on_alias = |subject: &&Subject| matches!(subject, Subject::Rule(text) if self.names_alias(text) && !self.record.base.has(subject));
+        let rules =
+            || (self.merged.facts.keys()).chain(self.old_site().facts.keys().filter(is_on_alias));
         names
             .flat_map(|names| rules().filter_map(move |it| inherit(names, it)))
             .collect()

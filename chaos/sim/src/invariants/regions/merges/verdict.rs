@@ -85,7 +85,7 @@ impl Merge<'_> {
             // In neither site does it lead to its earlier key.
             !old.has(subject) && new.get(subject) != base.get(subject)
         } else {
-            !new.has(subject) && old.has_destroyed(subject)
+            false
         }
     }
 

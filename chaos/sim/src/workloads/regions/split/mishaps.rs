@@ -96,7 +96,7 @@ impl Split<'_> {
         within("replacing the secrets", Box::pin(replacing)).await?;
         world.count("new secrets in a split");
         self.record.note_new_secrets(site);
-        self.with_new_secrets = Some(site);
+        self.unpaired = Some(site).filter(|site| !self.record.knows(*site));
         self.has_new_keys = true;
         Ok(())
     }

@@ -6,6 +6,7 @@ mod draw;
 mod fence;
 mod looks;
 mod mishaps;
+mod rivalries;
 mod work;
 
 use super::cluster::{Cluster, until_done};
@@ -36,7 +37,7 @@ const THIRD: usize = 2;
 const PATIENCE: Duration = Duration::from_secs(1);
 /// For one step of the operators, whose custodians are slow and sometimes quit.
 const STEP_MAX: Duration = Duration::from_secs(90);
-/// Links and nodes fail for this time after the custodians have begun to sign.
+/// Links and nodes fail for this time after the custodians have begun to sign, and nodes also in a split.
 const FAULTS_FOR: Duration = Duration::from_secs(12);
 /// A proposal follows a change within this time.
 const PROPOSAL_TAKES: Duration = Duration::from_secs(12);
@@ -59,8 +60,8 @@ struct Split<'a> {
     backup: Vec<v1::BackupPiece>,
     /// A site has other keys for the link than the custodians have approved.
     has_new_keys: bool,
-    /// The site that has replaced its secrets in this split.
-    with_new_secrets: Option<usize>,
+    /// The site whose pair has ended, because it has replaced its secrets before it knew of this split.
+    unpaired: Option<usize>,
 }
 
 pub(super) async fn run(world: &World, has_hsm_keys: bool) {
@@ -71,7 +72,7 @@ pub(super) async fn run(world: &World, has_hsm_keys: bool) {
         has_hsm_keys,
         backup: Vec::new(),
         has_new_keys: false,
-        with_new_secrets: None,
+        unpaired: None,
     };
     if let Err(violation) = Box::pin(split.run()).await {
         pair::trace_status(world).await;
@@ -112,7 +113,7 @@ impl Split<'_> {
         self.work(&[home], 25..=45).await?;
         let base = self.common_picture().await?;
         self.record.agree(base);
-        self.with_new_secrets = None;
+        self.unpaired = None;
         let beginning = match self.rng.random_range(0..10) {
             0 => Beginning::SwitchoverBreaksOff,
             1 => Beginning::BothTakeOver,
@@ -132,10 +133,7 @@ impl Split<'_> {
                 .choose(&mut self.rng)
                 .expect("there are some")
             {
-                // The other site cannot verify a takeover that is signed with new secrets.
-                if self.with_new_secrets != Some(other(newer)) {
-                    newer = Box::pin(self.take_back(other(newer))).await?;
-                }
+                newer = Box::pin(self.take_back(other(newer))).await?;
             }
         }
         Box::pin(self.merge(newer)).await?;
@@ -180,7 +178,17 @@ impl Split<'_> {
             self.take_over(home).await?;
         }
         within("a suspension", suspend(world, heir)).await?;
+        let has_rivalries = sites.len() > 1 && self.rng.random();
+        if has_rivalries {
+            self.act_as_rivals([heir, home]).await?;
+        }
+        // The faults know only the first machines of each site.
+        if world.notes.lock().restored.is_none() && self.rng.random_ratio(1, 3) {
+            world.count("faults in a split");
+            world.notes.lock().faults_until = elapsed() + FAULTS_FOR;
+        }
         self.work(sites, 8..=20).await?;
+        world.notes.lock().faults_until = Duration::ZERO;
         match mishap {
             Some(Mishap::NewSecrets(site)) => Box::pin(self.replace_secrets(site)).await?,
             Some(Mishap::RestoreOld(site)) => Box::pin(self.restore_home(site)).await?,
@@ -191,7 +199,7 @@ impl Split<'_> {
             }
             Some(Mishap::RestoreBeforeTakeover) | None => {}
         }
-        if self.rng.random() {
+        if has_rivalries || self.rng.random() {
             self.leap(sites).await?;
         }
         self.work(sites, 2..=12).await?;
@@ -239,7 +247,7 @@ impl Split<'_> {
             }
         }
         let restored = world.notes.lock().restored;
-        if restored == Some(newer) || self.rng.random_ratio(1, 4) {
+        if [restored, self.unpaired].contains(&Some(newer)) || self.rng.random_ratio(1, 4) {
             within("a proposal", Box::pin(pair::propose(world, newer))).await?;
         }
         // The faults know only the first machines of each site.
