@@ -152,8 +152,9 @@ rolling-upgrade: prerequisites node ## Upgrades a cluster, and a home with its r
 	old=$$(chaos/releases/build); cluster/debian/rolling-upgrade.sh "$$old" $(PROGRAMS)
 	old=$$(chaos/releases/build 0.2.0); OLD_PROGRAMS=$$old CONCLAVE_BIN_DIR=$(PROGRAMS) chaos/harness/run releases rolling
 
-mixed-regions: prerequisites node ## Links a region of 0.2.0 to a home of this version, and the other way round.
+mixed-regions: prerequisites node ## Mixes regions of 0.2.0 with this version, and upgrades a pair of 0.3.0 during a takeover.
 	old=$$(chaos/releases/build 0.2.0); OLD_PROGRAMS=$$old CONCLAVE_BIN_DIR=$(PROGRAMS) ALL_TESTS=yes chaos/harness/run releases test_mixed
+	old=$$(chaos/releases/build 0.3.0); OLD_PROGRAMS=$$old CONCLAVE_BIN_DIR=$(PROGRAMS) ALL_TESTS=yes chaos/harness/run releases test_takeover
 
 # For .ci/run.
 ci:
