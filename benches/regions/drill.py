@@ -60,7 +60,10 @@ class Drill:
 
     def pair(self) -> None:
         with self._step("pair", users=self.sites):
-            self._pair(self.south, home=self.north)
+            self._order(self.south, f"region pair --web {self._web(self.south)} --other-name north")
+            for site, fingerprint in zip(self.sites, reversed(self._proposal()), strict=True):
+                self._vote(site, f"region approve-pair {fingerprint}")
+            self._wait_until_paired(home=self.north)
         for site, role in zip(self.sites, ("at home", "in the standby"), strict=True):
             print(f"  one caller {role}: {latency(Grpc(site, self.north, 0))}")
 
@@ -92,7 +95,7 @@ class Drill:
     def take_over(self) -> None:
         with self._step("take over", users=[self.south]):
             self._vote(self.south, "region take-over")
-            # North may have given the next numbers to other material.
+            # North has made versions of these keys, too.
             for key in USED:
                 self.south(f"key rotate {KEYRING}/{key}")
 
@@ -114,9 +117,12 @@ class Drill:
                         self.problems.append(f"the fence has not stopped {program}")
         print(f"  north was fenced {fenced_s:.1f} s after it had a leader")
 
-    def pair_again(self) -> None:
-        with self._step("pair again", users=[self.south], changers=[self.south]):
-            self._pair(self.south, home=self.south)
+    def merge(self) -> None:
+        with self._step("merge", users=[self.south], changers=[self.south]):
+            self._proposal()
+            for site in self.sites:
+                self._vote(site, "region merge")
+            self._wait_until_paired(home=self.south)
             self._wait_until_served(self.north)
         self._find_lone_records()
 
@@ -187,11 +193,11 @@ class Drill:
     def _web(self, site: Site) -> str:
         return ",".join(self.relays[site].addresses)
 
-    def _pair(self, proposer: Site, home: Site) -> None:
-        self._order(proposer, f"region pair --web {self._web(proposer)} --other-name north")
-        fingerprints = [until(partial(_fingerprint, it), f"{it.name} has the proposal") for it in self.sites]
-        for site, fingerprint in zip(self.sites, reversed(fingerprints), strict=True):
-            self._vote(site, f"region approve-pair {fingerprint}")
+    def _proposal(self) -> list[str]:
+        """Waits until both sites have it, and returns their fingerprints."""
+        return [until(partial(_fingerprint, it), f"{it.name} has the proposal") for it in self.sites]
+
+    def _wait_until_paired(self, home: Site) -> None:
         until(lambda: all((_pair(it).get("state"), _pair(it).get("is_home")) == ("paired", it is home) for it in self.sites), "the pair")
 
     def _wait_until_served(self, site: Site) -> None:
@@ -251,7 +257,7 @@ def main() -> None:
         drill.lose_home()
         drill.take_over()
         drill.start_old_home()
-        drill.pair_again()
+        drill.merge()
         drill.go_back()
     sys.exit("\n".join(drill.problems) or None)
 
