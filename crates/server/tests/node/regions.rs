@@ -9,6 +9,7 @@ mod hsm_keys;
 mod leases;
 mod levels;
 mod linking;
+mod merged_destructions;
 mod merging;
 mod pairing;
 mod parting;
@@ -19,6 +20,7 @@ mod sharing;
 mod signatures;
 mod silence;
 mod sites;
+mod splits;
 mod standby_forwarding;
 mod switchover;
 

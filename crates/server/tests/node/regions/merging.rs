@@ -2,86 +2,20 @@
 
 use super::fence::{await_fence, decide_to_take_over};
 use super::sites::{check_rows, paired_sites};
+use super::splits::{
+    OTHER, assert_lists, await_destruction, come_back, create, destroy, lose_home, lose_standby,
+    merge, state_of,
+};
 use super::{KEY, home_and_region};
 use crate::data_keys::{delete, get, open, policy, register};
 use crate::keys::{DAY_MS, Step, pairs};
 use crate::world::{World, assert_reason, assert_says, eventually};
 use conclave_core::Level;
+use conclave_core::limits::VERSIONS_PER_KEY_MAX;
 use conclave_proto::v1::cluster_service_client::ClusterServiceClient;
-use conclave_proto::v1::{self as wire, KeyState, PairState};
+use conclave_proto::v1::{self as wire, KeyState};
 use std::time::Duration;
 use tokio::time::sleep;
-
-const OTHER: &str = "demo/other";
-
-/// The standby is away, so home's changes do not reach it.
-async fn lose_standby(main: &World, eu: &mut World) {
-    eu.stop().await;
-    main.outwait_leases().await;
-}
-
-async fn lose_home(main: &mut World, eu: &mut World) {
-    main.stop().await;
-    eu.run_unsealed().await;
-    decide_to_take_over(eu).await;
-}
-
-/// Returns the difference that the custodians of both sites have signed.
-async fn merge(home: &World, returning: &World) -> Vec<String> {
-    eventually("both sites show the merge", async || {
-        let (ours, theirs) = (home.pair().await, returning.pair().await);
-        ours.is_merge && !ours.decision.is_empty() && theirs.is_merge
-    })
-    .await;
-    let shown = home.pair().await.differences;
-    assert_eq!(returning.pair().await.differences, shown);
-    returning.approve_site(home).await;
-    home.approve_site(returning).await;
-    eventually("the split has ended", async || {
-        let status = home.region_status().await;
-        status.split.is_none() && home.pair().await.state() == PairState::Paired
-    })
-    .await;
-    eventually("the standby has its keys again", async || {
-        let copies = returning.region_status().await.home.unwrap().keyrings;
-        !copies.is_empty() && copies.iter().all(|it| it.lease_left_ms > 0)
-    })
-    .await;
-    check_rows(&[home, returning]).await;
-    shown
-}
-
-async fn come_back(main: &mut World, eu: &World) -> Vec<String> {
-    main.run_unsealed().await;
-    merge(eu, main).await
-}
-
-#[track_caller]
-fn assert_lists(shown: &[String], start: &str, words: &str) {
-    let is_it = |line: &String| line.starts_with(start) && line.contains(words);
-    assert!(shown.iter().any(is_it), "{start} … {words}: {shown:#?}");
-}
-
-async fn create(site: &World, name: &str) {
-    site.create(name, wire::Protection::Software).await;
-}
-
-async fn state_of(site: &World, name: &str) -> KeyState {
-    site.key(name).await.state()
-}
-
-async fn destroy(site: &World, name: &str) {
-    site.step(name, Step::ForceDestroy(1)).await.unwrap();
-    site.clock.advance_ms(2 * DAY_MS);
-    await_destruction(site, name).await;
-}
-
-async fn await_destruction(site: &World, name: &str) {
-    eventually("the key is destroyed", async || {
-        state_of(site, name).await == KeyState::Destroyed
-    })
-    .await;
-}
 
 async fn label(site: &World, name: &str, value: &str) {
     let request = wire::UpdateKeyLabelsRequest {
@@ -166,56 +100,6 @@ async fn no_right_comes_back_that_either_site_has_taken_away() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_destruction_is_undone_or_revived() {
-    const GONE: &str = "demo/gone";
-    const DOOMED: &str = "demo/doomed";
-    let (mut main, mut eu) = paired_sites().await;
-    for name in [OTHER, GONE, DOOMED] {
-        create(&main, name).await;
-    }
-    main.step(OTHER, Step::Destroy(30)).await.unwrap();
-    lose_standby(&main, &mut eu).await;
-    main.step(OTHER, Step::Cancel).await.unwrap();
-    main.step(DOOMED, Step::Destroy(60)).await.unwrap();
-    destroy(&main, GONE).await;
-    lose_home(&mut main, &mut eu).await;
-    eu.encrypt("app", GONE, b"x").await.unwrap();
-    // The destruction is due, but only the old home knows whether it still stands.
-    eu.clock.advance_ms(40 * DAY_MS);
-    sleep(Duration::from_secs(5)).await;
-    assert_eq!(state_of(&eu, OTHER).await, KeyState::DestroyScheduled);
-
-    let shown = come_back(&mut main, &eu).await;
-    assert_lists(&shown, "demo/gone:", "erased. Home has used it");
-    for site in [&main, &eu] {
-        assert_eq!(state_of(site, OTHER).await, KeyState::Disabled);
-        assert_eq!(state_of(site, DOOMED).await, KeyState::DestroyScheduled);
-        assert_eq!(state_of(site, GONE).await, KeyState::Destroyed);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn what_home_uses_after_the_custodians_have_looked_is_not_erased() {
-    let (mut main, mut eu) = paired_sites().await;
-    create(&main, OTHER).await;
-    lose_standby(&main, &mut eu).await;
-    destroy(&main, OTHER).await;
-    lose_home(&mut main, &mut eu).await;
-    main.run_unsealed().await;
-    eventually("home shows the merge", async || {
-        !eu.pair().await.decision.is_empty()
-    })
-    .await;
-    eu.approve_pair(0, &main.pair().await.fingerprint)
-        .await
-        .unwrap();
-    eu.encrypt("app", OTHER, b"x").await.unwrap();
-
-    assert_lists(&merge(&eu, &main).await, "demo/other:", "has not used it");
-    assert_eq!(state_of(&eu, OTHER).await, KeyState::DestroyScheduled);
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_key_that_loses_its_name_is_disabled_and_keeps_its_denials() {
     for is_released in [false, true] {
         let (mut main, mut eu) = paired_sites().await;
@@ -244,6 +128,43 @@ async fn a_key_that_loses_its_name_is_disabled_and_keeps_its_denials() {
         eu.step(renamed, Step::Enable).await.unwrap();
         assert_reason(eu.decrypt("app", &ciphertext).await, "PERMISSION_DENIED");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_denial_stays_with_its_key_if_the_name_is_an_alias_at_home() {
+    let (mut main, mut eu) = paired_sites().await;
+    lose_standby(&main, &mut eu).await;
+    create(&main, OTHER).await;
+    let ciphertext = main.encrypt("app", OTHER, b"x").await.unwrap();
+    main.add_rule("deny app decrypt on demo/other").await;
+    lose_home(&mut main, &mut eu).await;
+    alias(&eu, OTHER, KEY).await;
+
+    let shown = come_back(&mut main, &eu).await;
+    let renamed = shown
+        .iter()
+        .find_map(|line| line.split_once("Home gets it for "));
+    eu.step(renamed.unwrap().1, Step::Enable).await.unwrap();
+    assert_reason(eu.decrypt("app", &ciphertext).await, "PERMISSION_DENIED");
+}
+
+/// The site that made the key may have given more numbers than have come back.
+#[tokio::test(start_paused = true)]
+async fn a_key_that_comes_back_leaves_its_block_of_versions() {
+    let (mut main, mut eu) = paired_sites().await;
+    lose_standby(&main, &mut eu).await;
+    create(&main, OTHER).await;
+    lose_home(&mut main, &mut eu).await;
+
+    come_back(&mut main, &eu).await;
+    let request = wire::TransitionRequest {
+        name: OTHER.to_owned(),
+        ..Default::default()
+    };
+    eu.keys("admin").resume_key(request).await.unwrap();
+    eu.rotate(OTHER).await;
+    let newest = eu.key(OTHER).await.versions.pop().unwrap();
+    assert!(newest.number > VERSIONS_PER_KEY_MAX, "{newest:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -450,24 +371,6 @@ async fn an_edit_of_a_rule_does_not_outlive_its_removal_in_the_other_site() {
         "Home removes it",
     );
     assert_reason(eu.encrypt("ann", KEY, b"x").await, "PERMISSION_DENIED");
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_key_whose_destruction_home_has_cancelled_is_not_erased_at_once() {
-    let (mut main, mut eu) = paired_sites().await;
-    main.step(KEY, Step::ForceDestroy(1)).await.unwrap();
-    lose_standby(&main, &mut eu).await;
-    main.clock.advance_ms(2 * DAY_MS);
-    await_destruction(&main, KEY).await;
-    lose_home(&mut main, &mut eu).await;
-    eu.step(KEY, Step::Cancel).await.unwrap();
-
-    assert_lists(
-        &come_back(&mut main, &eu).await,
-        "demo/first:",
-        "has cancelled",
-    );
-    assert_eq!(state_of(&eu, KEY).await, KeyState::DestroyScheduled);
 }
 
 /// The other site knows none of the keys with which this one could announce it.

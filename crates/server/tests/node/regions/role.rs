@@ -39,7 +39,11 @@ impl World {
     }
 
     /// Checks that the certificate begins with the arrival of the destroyed material, and that the history says who asked.
-    async fn certifies_received(&self, name: &str, version: u32) -> Vec<wire::MaterialCopy> {
+    pub(super) async fn certifies_received(
+        &self,
+        name: &str,
+        version: u32,
+    ) -> Vec<wire::MaterialCopy> {
         let certificate = self.certificate_of(name, version).await;
         let first = certificate.proofs.unwrap().records.remove(0);
         let first = first.entry.unwrap().record.unwrap();
