@@ -1,7 +1,7 @@
 //! The errors of this library, with advice what to do.
 
 use crate::limits::ERROR_TEXT_CHARS_MAX;
-use crate::remedy::remedy;
+use crate::remedy;
 use conclave_crypto::CryptoError;
 use std::error::Error as _;
 use std::io;

@@ -62,7 +62,6 @@ mod error;
 pub mod limits;
 mod pool;
 pub mod proof;
-mod remedy;
 mod retry;
 mod services;
 mod session;
@@ -76,8 +75,9 @@ pub use client::login::LoggedIn;
 pub use client::proof::{Login, Proof, contains_secret};
 pub use conclave_crypto::{OVERHEAD_BYTES as MESSAGE_OVERHEAD_BYTES, SecretBytes, version};
 pub use conclave_env::os::harden_process;
+#[doc(inline)]
+pub use conclave_proto::remedy;
 pub use conclave_proto::{Presented, store, v1};
 pub use envelope::{Context, StreamSummary};
 pub use error::{CallFailure, ClientError};
-pub use remedy::remedy;
 pub use services::Services;

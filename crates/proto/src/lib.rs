@@ -16,6 +16,7 @@ pub mod grpc;
 pub mod inventory;
 pub mod jose;
 mod presented;
+mod remedy;
 pub mod route;
 #[cfg(test)]
 mod tests;
@@ -23,6 +24,7 @@ pub mod text;
 pub mod vault;
 
 pub use presented::Presented;
+pub use remedy::remedy;
 use zeroize::Zeroize;
 
 pub mod v1 {

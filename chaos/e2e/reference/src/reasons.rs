@@ -118,7 +118,7 @@ mod tests {
             .collect();
         ensure!(
             general.is_empty(),
-            "crates/client/src/remedy.rs says nothing of its own about {general:?}"
+            "crates/proto/src/remedy.rs says nothing of its own about {general:?}"
         );
         Ok(())
     }

@@ -1,6 +1,6 @@
-//! Advice for failed calls, if the node gave none.
+//! Advice for failed calls. The client adds it to an error of gRPC, and the node to an error in JSON.
 
-use conclave_proto::Reason;
+use crate::Reason;
 use tonic::Code;
 
 /// Advice for a failed call, by its stable reason or else by its code.
