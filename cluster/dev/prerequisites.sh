@@ -5,11 +5,12 @@
 #   prerequisites.sh check             for `make check`
 #   prerequisites.sh test              for `make test`
 #   prerequisites.sh test-clients      for `make test-clients`
-#   prerequisites.sh packages          for making and testing Debian packages
+#   prerequisites.sh packages          for making and testing the packages and the wheels
 #   prerequisites.sh tool NAME         prints the path of cargo-deny, cargo-mutants, cargo-nextest, minio, mongod, vault, tofu, grpcurl,
 #                                      cosign, age, openssl-3.5, weed, nomad, etcd, helm, kubectl, kube-apiserver, kube-apiserver-old,
 #                                      kube-controller-manager or mdbook
 #   prerequisites.sh ceph              prints the folder into which it has unpacked Debian's packages of Ceph
+#   prerequisites.sh old-libraries     prints the folders with the oldest glibc and C++ library that a release supports
 #   prerequisites.sh providers         prints the folders with Terraform's providers for AWS and Vault, one a line
 #   prerequisites.sh python [MODULE]   prints a Python that has the module, or else `cryptography`
 #
@@ -18,6 +19,8 @@
 #   prerequisites.sh venv              the Python for the tests of the Python client
 #   prerequisites.sh clients           the folder with the clients of the doors
 #   prerequisites.sh ansible           the folder with Ansible
+#   prerequisites.sh schemathesis      the folder with schemathesis
+#   prerequisites.sh packagers         the Python that makes the wheels
 #   prerequisites.sh sqlalchemy-2.0    the folder with that series of SQLAlchemy, for the slow tests of the Python client
 #   prerequisites.sh clouds            the Python for the tests of the bridge
 #   prerequisites.sh linters           the folder with ruff and mypy
@@ -184,6 +187,9 @@ find_missing() {
     if [[ $purpose == test-clients ]]; then
         [[ -e /usr/lib/mysql/plugin/hashicorp_key_management.so ]] || packages+=(mariadb-server mariadb-plugin-hashicorp-key-management)
         [[ -x /usr/sbin/nginx ]] || packages+=(nginx-light)
+        has go || packages+=(golang-go)
+        has protoc-gen-go || packages+=(protoc-gen-go)
+        [[ -d /usr/share/gocode/src/google.golang.org/protobuf ]] || packages+=(golang-google-protobuf-dev)
         has jarsigner || packages+=(default-jdk-headless)
         has podman || packages+=(podman runc catatonit)
         has buildah || packages+=(buildah)
@@ -320,6 +326,12 @@ providers)
     conda_file plugins terraform-provider-vault --no-deps
     exit
     ;;
+old-libraries)
+    conda_file x86_64-conda-linux-gnu/sysroot/lib64 sysroot_linux-64=2.34 --no-deps
+    conda_file lib libstdcxx-ng=12.1.0 --no-deps
+    conda_file lib libgcc-ng=12.1.0 --no-deps
+    exit
+    ;;
 ceph)
     unpack ceph radosgw ceph-mon ceph-osd ceph-base ceph-common
     exit
@@ -342,6 +354,16 @@ clients)
 ansible)
     make_venv crates/doors/tests/ansible
     echo "$venv/bin"
+    exit
+    ;;
+schemathesis)
+    make_venv crates/doors/tests/schemathesis
+    echo "$venv/bin"
+    exit
+    ;;
+packagers)
+    make_venv cluster/release
+    echo "$venv/bin/python"
     exit
     ;;
 sqlalchemy-2.0)
@@ -369,7 +391,7 @@ modules)
     echo "$modules"
     exit
     ;;
-*) fail "usage: $0 up|check|test|test-clients|packages|tool NAME|providers|ceph|python [MODULE]|venv|sqlalchemy-2.0|clients|ansible|clouds|linters|browser|modules" ;;
+*) fail "usage: $0 up|check|test|test-clients|packages|tool NAME|providers|old-libraries|ceph|python [MODULE]|venv|sqlalchemy-2.0|clients|ansible|schemathesis|packagers|clouds|linters|browser|modules" ;;
 esac
 
 has cargo || fail "cargo is missing: install Rust with https://rustup.rs, open a new shell, and try again"
@@ -385,6 +407,7 @@ find_missing
 ((${#packages[@]} == 0)) || install_packages
 if [[ $purpose == test || $purpose == packages ]]; then
     prebuilt_tool mdbook "$mdbook" >/dev/null
+    make_venv cluster/release
 fi
 if [[ $purpose == test ]]; then
     make_venv crates/client/python/tests

@@ -16,6 +16,7 @@ ROOT = Path(__file__).resolve().parents[2]
 PACKAGED = (
     "docs/**/*.md",
     "docs/**/*.svg",
+    "docs/reference/openapi.json",
     "docs/internals/format/check_vectors.py",
     "docs/internals/format/vectors/*",
     "docs/operate/console/*-light.png",

@@ -12,6 +12,7 @@ from hvac.exceptions import VaultError
 from kmip.core.enums import BlockCipherMode, CryptographicAlgorithm
 from test_aws import CONTEXT, AwsCase
 from test_azure import AzureCase
+from test_json import JsonCase
 from test_vault import TEXT, VaultCase, b64
 from test_xks import XksCase
 from ttlv import ACTIVE, KmipCase, Refused, T, mask, name, parameters
@@ -42,7 +43,7 @@ class Table:
     def check(self, cause: str, uses: list[Use], reason: str, has_contexts: bool = True) -> None:
         before = len(self.log())
         for use in uses:
-            # The command line fails with an AssertionError.
+            # The command line and JSON fail with an AssertionError.
             with suppress(AssertionError, ClientError, Refused, VaultError):
                 use.call()
         records = self.log()[before:]
@@ -130,6 +131,24 @@ class Vault(Table, VaultCase):
             Use("Sign", use("keys/ec/csr")),
             Use("Verify", use("verify/ec", input=TEXT, signature=signature)),
             Use("DecryptDataKey", partial(self.client.adapter.get, f"/v1/{self.keyring}/data/secret")),
+        ]
+
+
+class Json(Table, JsonCase):
+    def uses(self) -> list[Use]:
+        signer, mac, use = f"{self.keyring}/ec", f"{self.keyring}/mac", partial(partial, self.call)
+        self.call("KeyService/CreateKey", name=signer, algorithm="ALGORITHM_ECDSA_P256")
+        self.call("KeyService/CreateKey", name=mac, algorithm="ALGORITHM_HMAC_SHA_256")
+        own = {"key": self.key, "context": CONTEXT}
+        ciphertext, data_key = self.call("Encrypt", **own)["ciphertext"], self.call("GenerateDataKey", register=True, **own)["dataKeyId"]
+        return [
+            Use("Encrypt", use("Encrypt", plaintext=TEXT, **own), CONTEXT),
+            Use("Encrypt", use("BatchEncrypt", items=[{"plaintext": TEXT}] * 2, **own), CONTEXT),
+            Use("Decrypt", use("Decrypt", ciphertext=ciphertext, **own), CONTEXT),
+            Use("GenerateDataKey", use("GenerateDataKey", **own), CONTEXT),
+            Use("DecryptDataKey", use("DecryptDataKey", dataKeyId=data_key, context=CONTEXT), CONTEXT),
+            Use("GenerateMac", use("GenerateMac", key=mac, message=TEXT)),
+            Use("Sign", use("Sign", key=signer, message=TEXT)),
         ]
 
 

@@ -9,6 +9,7 @@ import requests
 from kmip.core.enums import BlockCipherMode, CryptographicAlgorithm
 from test_aws import AwsCase
 from test_azure import AzureCase
+from test_json import JsonCase
 from test_vault import TEXT, VaultCase
 from test_xks import XksCase
 from ttlv import ACTIVE, KmipCase, T, name, parameters
@@ -39,6 +40,13 @@ class Counting:
             if needed == [1, 0]:
                 return answer
         raise AssertionError(f"{arguments[:1] or call} took {needed[0]} log entries and {needed[1]} read indexes")
+
+
+class Json(Counting, JsonCase):
+    def test_single_uses_and_a_full_batch(self):
+        sealed = self.once(self.call, "Encrypt", key=self.key, plaintext=TEXT)
+        self.once(self.call, "Decrypt", ciphertext=sealed["ciphertext"])
+        self.once(self.call, "BatchEncrypt", key=self.key, items=[{"plaintext": TEXT}] * 1024)
 
 
 class Vault(Counting, VaultCase):

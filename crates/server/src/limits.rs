@@ -98,6 +98,8 @@ pub const WEB_CALLS_PER_CONNECTION_MAX: u32 = 16;
 pub const HTTP1_BUFFER_BYTES_MAX: usize = 16 * 1024;
 /// The wait for the next request's headers. It is longer than the 90 seconds after which most clients close a connection themselves.
 pub const HTTP1_IDLE_MAX: Duration = Duration::from_secs(120);
+/// A request in JSON has this much room for names and white space, beside its message in base64.
+pub const JSON_NAMES_BYTES: usize = 64 * 1024;
 /// A door's request counts as this many times its body: the door parses it, and makes calls and an answer from it.
 pub const DOOR_MEMORY_FACTOR: usize = 8;
 /// A node reserves [`SHORT_BODY_BYTES`] for a body, and then this many times more whenever the bytes that have arrived need it.

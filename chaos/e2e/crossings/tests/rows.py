@@ -59,6 +59,11 @@ def aws(operation: str, ends: bool = False, **body) -> Row:
     )
 
 
+def connect(call: str, ends: bool = False, **body) -> Row:
+    """A call as JSON. The commands have rows for the same methods, so these rows need not cover all."""
+    return Row(f"json {call}", lambda it: it.connect(call if "/" in call else f"KeyService/{call}", body), ends=ends)
+
+
 def kmip(operation: str, act: Callable, **marks) -> Row:
     """`act` gets a client, the id of the object, and all values of the scene."""
 
@@ -184,6 +189,13 @@ ROWS = [
     command("access revoke {kmip}.pem", ends=True, by_id=True).after(Scene.open_kmip),
     command("access revoke guest user {ring}", ends=True).after("access grant guest user {ring}"),
     command("access grant guest user {ring}"),
+    connect("CreateKey", name="{ring}/new", labels={"team": "cards"}, rotationPeriod="7776000s"),
+    connect("RotateKey", name="{k}"),
+    connect("DisableKey", ends=True, name="{k}"),
+    connect("ResumeKey", name="{k}").after("key suspend {k}"),
+    connect("ScheduleKeyDestruction", ends=True, name="{k}", force=True),
+    connect("UpdateAlias", alias="{ring}/current", key="{k}").after("alias set {ring}/current {ring}/other"),
+    connect("CryptoService/GenerateDataKey", key="{k}", register=True),
     # As in Vault, this leaves the settings of a key that exists.
     vault("Create", "{ring}/keys/new", type="aes256-gcm96"),
     vault("Create", "{ring}/keys/k", steps=True, type="aes256-gcm96").after(MINIMUMS, DELETE),

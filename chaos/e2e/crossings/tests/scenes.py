@@ -125,6 +125,11 @@ class Scene:
     def vault(self, method: str, path: str, body: dict | None = None):
         return self.http(method, f"v1/{path.format(**self.values)}", lambda *_: {"X-Vault-Token": self.stage.tokens["admin"]}, body)
 
+    def connect(self, call: str, body: dict):
+        headers = {"Authorization": f"Bearer {self.stage.tokens['admin']}", "Content-Type": "application/json"}
+        filled = {name: it.format(**self.values) if isinstance(it, str) else it for name, it in body.items()}
+        return self.http("POST", f"conclave.v1.{call}", lambda *_: headers, filled)
+
     def aws(self, operation: str, body: dict):
         def sign(url: str, data: str) -> dict:
             headers = {"X-Amz-Target": f"TrentService.{operation}", "Content-Type": "application/x-amz-json-1.1"}

@@ -71,6 +71,10 @@ async fn make_pages() -> Result<Texts> {
     let mut texts = Texts::from([
         ("messages.md".to_owned(), pages.messages()),
         ("reasons.md".to_owned(), reasons.page()),
+        (
+            "openapi.json".to_owned(),
+            conclave_door_json::openapi().to_owned(),
+        ),
     ]);
     for service in &api.services {
         texts.insert(service.page(), pages.service(service));

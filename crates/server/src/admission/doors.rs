@@ -36,12 +36,15 @@ pub(crate) struct Door {
     /// The `method` in the counter of calls.
     pub(crate) name: &'static str,
     pub(crate) protocol: Box<dyn WebDoor>,
+    /// Whether the protocol is `conclave.v1` itself. A certificate must then be that of a login, and `web.certificates` does not count.
+    pub(crate) is_native: bool,
 }
 
 /// One request on its way through a door.
 struct Passage<'a> {
     context: &'a NodeContext,
     door: &'a dyn WebDoor,
+    is_native: bool,
     request_id: [u8; 16],
     remote: Remote,
 }
@@ -76,6 +79,7 @@ impl Door {
         let passage = Passage {
             context,
             door: &*self.protocol,
+            is_native: self.is_native,
             request_id: context.env.entropy.draw(),
             remote: remote.clone(),
         };
@@ -116,6 +120,8 @@ impl Passage<'_> {
         let has_chain =
             matches!(&self.remote.identity, RemoteIdentity::Stranger(it) if !it.is_empty());
         let kind = match &proof {
+            Proof::Token(_) if self.is_native => Some(LoginKind::ApiKey),
+            Proof::Certificate if self.is_native => has_chain.then_some(LoginKind::Token),
             Proof::Token(_) => Some(LoginKind::VaultToken),
             Proof::Signed(_) => Some(LoginKind::AwsSignature),
             Proof::Certificate => has_chain.then_some(LoginKind::WebCertificate),
@@ -150,6 +156,10 @@ impl Passage<'_> {
                     }
                     None => self.context.prove_bearer(&token, &self.remote.address)?,
                 };
+                self.admit_known(party, body, bytes_max).await?
+            }
+            Proof::Certificate if self.is_native => {
+                let party = self.context.party_by_login(&self.remote)?;
                 self.admit_known(party, body, bytes_max).await?
             }
             Proof::Certificate => {
@@ -322,6 +332,8 @@ impl Passage<'_> {
     async fn admit(&self, party: Party) -> Result<Admitted, ServiceError> {
         self.context.recognise(&party).await?;
         let holder = match party.authentication() {
+            // Its services need no holder, and the certificate of a login has none.
+            _ if self.is_native => None,
             Authentication::Credential(id) => Some(self.holder(party.principal(), id)?),
             Authentication::Login(id) => Some(
                 self.context

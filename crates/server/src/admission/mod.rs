@@ -215,7 +215,7 @@ fn is_stream(method: &str) -> bool {
 }
 
 /// A batch may be longer than other requests, but not on a session: a session keeps the memory.
-fn bytes_max(method: &str) -> usize {
+pub(crate) fn bytes_max(method: &str) -> usize {
     match method {
         "Init" => REQUEST_BYTES_MAX,
         // Their numbers take up to eight times as much memory once they are decoded.
@@ -227,6 +227,30 @@ fn bytes_max(method: &str) -> usize {
         _ if method.starts_with("Batch") => REQUEST_BYTES_MAX,
         _ => SMALL_REQUEST_BYTES_MAX,
     }
+}
+
+fn check_length(method: &str, length: usize) -> Result<(), ServiceError> {
+    let max = bytes_max(method);
+    if length > max {
+        let rule = format!(
+            "too large: {method} accepts at most {max} bytes, and this request has {length} bytes; \
+             send less in each request, and encrypt large data under a data key, as `conclave \
+             encrypt` does"
+        );
+        return Err(ServiceError::invalid("request", rule));
+    }
+    Ok(())
+}
+
+/// The memory that the fields of a decoded message take, without their contents. Refuses a message that is too long, or has too many
+/// fields.
+pub(crate) fn decoded_bytes(method: &str, message: &[u8]) -> Result<usize, ServiceError> {
+    check_length(method, message.len())?;
+    let mut count = Fields::of(message, is_nested(method)).weight()?;
+    if method == REPORT {
+        count = message.len() / 2;
+    }
+    Ok(count * FIELD_BYTES)
 }
 
 /// Encoders put the id of a use first.
@@ -381,16 +405,7 @@ impl Incoming {
 
     /// Decides by its length whether a message may come.
     async fn admit(&mut self, length: usize) -> Result<(), ServiceError> {
-        let max = bytes_max(&self.method);
-        if length > max {
-            let rule = format!(
-                "too large: {} accepts at most {max} bytes, and this request has {length} bytes; \
-                 send less in each request, and encrypt large data under a data key, as `conclave \
-                 encrypt` does",
-                self.method
-            );
-            return Err(ServiceError::invalid("request", rule));
-        }
+        check_length(&self.method, length)?;
         if length > SMALL_REQUEST_BYTES_MAX {
             self.context.check_role(&self.principal).await?;
         }
@@ -403,11 +418,7 @@ impl Incoming {
     /// Decides whether a message may be decoded, and returns the memory that the decoded message takes. A field of two
     /// bytes takes a hundred.
     fn admit_fields(&self, message: &[u8]) -> Result<usize, ServiceError> {
-        let mut count = Fields::of(message, is_nested(&self.method)).weight()?;
-        if self.method == REPORT {
-            count = message.len() / 2;
-        }
-        let bytes = message.len().max(count * FIELD_BYTES);
+        let bytes = message.len().max(decoded_bytes(&self.method, message)?);
         if self.method == SESSION {
             let memory = self.context.memory(&self.principal, bytes)?;
             self.admitted.0.lock().push_back(Ok(memory));

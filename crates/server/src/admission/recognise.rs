@@ -110,7 +110,7 @@ impl NodeContext {
     }
 
     /// In a region, home's callers reach only the keys. Some other calls need nothing but a name, and home can give any name.
-    pub(super) fn check_service(&self, party: &Party, path: &str) -> Result<(), ServiceError> {
+    pub(crate) fn check_service(&self, party: &Party, path: &str) -> Result<(), ServiceError> {
         if OPEN_TO_HOME.iter().any(|it| path.starts_with(it)) {
             return Ok(());
         }

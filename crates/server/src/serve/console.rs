@@ -49,6 +49,7 @@ pub(crate) async fn console(
             Door {
                 name: "console",
                 protocol,
+                is_native: false,
             },
         )],
     );

@@ -1,7 +1,9 @@
 //! Passes each gRPC call to its method. One [`Dispatcher`] serves any service of the API, so tonic's code for a unary call
 //! compiles once, and not for each method (docs/adr/0047).
 
+use crate::error::ServiceError;
 use crate::limits::{REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX};
+use bytes::Bytes;
 use conclave_proto::grpc::{AnyCodec, Outgoing, Received};
 use conclave_proto::v1;
 use futures::Stream;
@@ -18,18 +20,31 @@ use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
 use tonic_prost::ProstCodec;
 use tower::{Service, ServiceExt as _};
+use zeroize::{Zeroize, Zeroizing};
 
 type Answer<'a, A> = BoxFuture<'a, Result<Response<A>, Status>>;
 /// A method of one of tonic's service traits.
 type Method<S, Q, A> = for<'a> fn(&'a S, Request<Q>) -> Answer<'a, A>;
 type ErasedMethod = Box<dyn FnMut(Request<Received>) -> Answer<'static, Outgoing> + Send>;
 type Reply = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
+type EncodedReply = BoxFuture<'static, Result<Zeroizing<Vec<u8>>, Status>>;
+type EncodedDispatch = dyn Fn(&str, Request<Bytes>) -> Option<EncodedReply> + Send + Sync;
 
 #[derive(Clone)]
 pub(super) struct Dispatcher {
     service: &'static str,
     request_bytes_max: usize,
     dispatch: Arc<dyn Fn(Call) -> Reply + Send + Sync>,
+    dispatch_encoded: Arc<EncodedDispatch>,
+}
+
+macro_rules! if_unary {
+    (unary $call:expr) => {
+        Some($call)
+    };
+    ($stream:ident $call:expr) => {
+        None
+    };
 }
 
 macro_rules! constructors {
@@ -37,11 +52,17 @@ macro_rules! constructors {
         impl Dispatcher {
             $(pub(super) fn $name(api: impl v1::$module::$Service) -> Self {
                 let (api, service) = (Arc::new(api), v1::$module::SERVICE_NAME);
-                let dispatch = move |call: Call| match call.method_of(service) {
+                let shared = api.clone();
+                let dispatch_encoded = move |method: &str, request: Request<Bytes>| match method {
+                    $($path => if_unary!($kind call_encoded(shared.clone(), |api, request| api.$method(request), request)),)+
+                    _ => None,
+                };
+                let dispatch = move |call: Call| match method_of(call.request.uri().path(), service) {
                     $(Some($path) => call.$kind(api.clone(), |api, request| api.$method(request)),)+
                     _ => Box::pin(ready(Ok(Status::unimplemented("").into_http()))),
                 };
-                Self { service, request_bytes_max: REQUEST_BYTES_MAX, dispatch: Arc::new(dispatch) }
+                let (dispatch, dispatch_encoded) = (Arc::new(dispatch), Arc::new(dispatch_encoded));
+                Self { service, request_bytes_max: REQUEST_BYTES_MAX, dispatch, dispatch_encoded }
             })+
         }
     };
@@ -55,6 +76,16 @@ impl Dispatcher {
             request_bytes_max,
             ..self
         }
+    }
+
+    /// Whether the path names this service.
+    pub(super) fn has(&self, path: &str) -> bool {
+        method_of(path, self.service).is_some()
+    }
+
+    /// Calls a method without gRPC's framing, and returns the encoded answer. `None` if there is no such unary method.
+    pub(super) fn call_unary(&self, path: &str, request: Request<Bytes>) -> Option<EncodedReply> {
+        (self.dispatch_encoded)(method_of(path, self.service)?, request)
     }
 
     /// Adds this service to `routes`, behind `layer`.
@@ -90,18 +121,40 @@ impl Service<http::Request<Body>> for Dispatcher {
     }
 }
 
+/// All that follows `/SERVICE/`. Admission goes by the path, too, so a method must have only one spelling.
+fn method_of<'a>(path: &'a str, service: &str) -> Option<&'a str> {
+    path.strip_prefix('/')?
+        .strip_prefix(service)?
+        .strip_prefix('/')
+}
+
+/// The request is in `Bytes`, because prost would leave copies of the fields of a slice behind.
+fn call_encoded<S, Q, A>(
+    api: Arc<S>,
+    method: Method<S, Q, A>,
+    request: Request<Bytes>,
+) -> EncodedReply
+where
+    S: Send + Sync + 'static,
+    Q: Message + Default + 'static,
+    A: Message + Zeroize + 'static,
+{
+    Box::pin(async move {
+        let (metadata, extensions, encoded) = request.into_parts();
+        let message =
+            Q::decode(encoded).map_err(|error| ServiceError::invalid("request", error))?;
+        let answer = method(&api, Request::from_parts(metadata, extensions, message)).await?;
+        let answer = Zeroizing::new(answer.into_inner());
+        Ok(Zeroizing::new(answer.encode_to_vec()))
+    })
+}
+
 struct Call {
     request: http::Request<Body>,
     request_bytes_max: usize,
 }
 
 impl Call {
-    /// All that follows `/SERVICE/`. Admission goes by the path, too, so a method must have only one spelling.
-    fn method_of(&self, service: &str) -> Option<&str> {
-        let path = self.request.uri().path().strip_prefix('/')?;
-        path.strip_prefix(service)?.strip_prefix('/')
-    }
-
     fn grpc<C: Codec>(&self, codec: C) -> Grpc<C> {
         Grpc::new(codec)
             .max_decoding_message_size(self.request_bytes_max)

@@ -3,6 +3,7 @@
 mod console;
 mod dispatcher;
 mod first_certificate;
+mod json;
 mod jwks;
 mod kmip;
 mod ports;
@@ -48,9 +49,10 @@ fn server(context: &NodeContext) -> Server<Stack<CertifiedLayer, Identity>> {
         .layer(CertifiedLayer(context.env.clock.clone()))
 }
 
-fn api(context: &Arc<NodeContext>) -> Routes {
+/// All services but that for logins.
+fn services(context: &Arc<NodeContext>) -> Vec<Dispatcher> {
     let node = || context.clone();
-    let services = [
+    vec![
         Dispatcher::access(AccessApi(node())),
         Dispatcher::audit(AuditApi(node())),
         Dispatcher::certificate(CertificateApi::Running(node())),
@@ -60,9 +62,12 @@ fn api(context: &Arc<NodeContext>) -> Routes {
         Dispatcher::custody(CustodyApi(node())),
         Dispatcher::key(KeyApi(node())),
         Dispatcher::region(RegionApi(node())),
-    ];
+    ]
+}
+
+fn api(context: &Arc<NodeContext>) -> Routes {
     let add = |routes, service: Dispatcher| service.add_to(routes, identity);
-    services.into_iter().fold(Routes::default(), add)
+    services(context).into_iter().fold(Routes::default(), add)
 }
 
 pub(crate) async fn clients(

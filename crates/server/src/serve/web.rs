@@ -1,7 +1,8 @@
-//! The web port, for callers without a certificate: logins, uses of keys with a credential, the doors, and regions. It speaks HTTP/1.1 and
+//! The web port, for callers without a certificate: logins, uses of keys with a credential, the API as JSON, the doors, and regions. It speaks HTTP/1.1 and
 //! HTTP/2.
 
 use super::dispatcher::Dispatcher;
+use super::json::JsonDoor;
 use crate::admission::{Arriving, CertifiedLayer, Door, Intake, Strangers};
 use crate::config::DoorName;
 use crate::context::NodeContext;
@@ -14,14 +15,17 @@ use crate::login::TokenApi;
 use crate::regions::{ForwardApi, LinkApi};
 use crate::services::{CryptoApi, KeyApi, LoginApi};
 use crate::stopping::stopped;
+use bytes::Bytes;
 use conclave_door_aws as aws;
 use conclave_door_azure as azure;
+use conclave_door_json::{OPENAPI_PATH, openapi};
 use conclave_door_vault as vault;
 use conclave_env::{Incoming, Io};
 use conclave_proto::peer::v1::forward_service_server::ForwardServiceServer;
 use conclave_proto::peer::v1::link_service_server::LinkServiceServer;
 use http::header::CONTENT_TYPE;
-use http::{Request, Response, StatusCode};
+use http::{HeaderValue, Method, Request, Response, StatusCode};
+use http_body_util::Full;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
@@ -35,8 +39,8 @@ use tonic::body::Body;
 use tonic::service::Routes;
 use tower::{Layer as _, ServiceExt as _};
 
-const NOT_FOUND: &str = "This is the web port of a Conclave node. No door takes this request. Paths for Vault begin with /v1/, \
-    and calls for Azure need ?api-version=. Also check `web.doors` in the node's configuration.\n";
+const NOT_FOUND: &str = "This is the web port of a Conclave node. No door takes this request. GET /openapi.json lists the calls of \
+    our own API. Paths for Vault begin with /v1/, and calls for Azure need ?api-version=. Also check `web.doors` in the node's configuration.\n";
 
 pub(super) struct Port {
     context: Arc<NodeContext>,
@@ -63,7 +67,9 @@ pub(crate) async fn web(
         inner: ForwardServiceServer::new(ForwardApi::new(context.clone()))
             .max_decoding_message_size(LINK_REQUEST_BYTES_MAX),
     });
-    let grpc = Dispatcher::login(LoginApi::new(context.clone()))
+    let login = Dispatcher::login(LoginApi::new(context.clone()));
+    let grpc = login
+        .clone()
         .with_request_bytes_max(LOGIN_BYTES_MAX)
         .add_to(grpc, |inner| Strangers {
             context: context.clone(),
@@ -80,7 +86,19 @@ pub(crate) async fn web(
         DoorName::Jwks,
         DoorName::Vault,
     ];
-    let doors = names.map(|it| (Some(it), door(it, &context))).into();
+    let mut doors = Vec::from(names.map(|it| (Some(it), door(it, &context))));
+    let protocol = Box::new(JsonDoor {
+        context: context.clone(),
+        services: [super::services(&context), vec![login]].concat(),
+    });
+    doors.push((
+        None,
+        Door {
+            name: "json",
+            protocol,
+            is_native: true,
+        },
+    ));
     Port::new(&context, Some(grpc.prepare()), doors)
         .run(incoming, stopping)
         .await;
@@ -105,7 +123,19 @@ fn door(name: DoorName, node: &Arc<NodeContext>) -> Door {
             )),
         ),
     };
-    Door { name, protocol }
+    Door {
+        name,
+        protocol,
+        is_native: false,
+    }
+}
+
+/// All answers share one text, so strangers who do not read it take no memory.
+fn description() -> Response<Body> {
+    let mut answer = Response::new(Body::new(Full::new(Bytes::from(openapi()))));
+    let json = HeaderValue::from_static("application/json");
+    answer.headers_mut().insert(CONTENT_TYPE, json);
+    answer
 }
 
 impl Port {
@@ -177,6 +207,9 @@ impl Port {
             return gate.layer(grpc.clone()).oneshot(request).await;
         }
         let (head, body) = request.into_parts();
+        if self.grpc.is_some() && head.method == Method::GET && head.uri.path() == OPENAPI_PATH {
+            return Ok(Arriving::new(body).end(head.version, description()).await);
+        }
         let is_on = |name| {
             self.context
                 .settings
