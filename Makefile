@@ -93,11 +93,12 @@ programs: ## Builds all programs for benchmarks, into target/release.
 shipped:
 	@CARGO_BUILD_BUILD_DIR="$(CARGO_TARGET_DIR)" $(SHIP) $(ONLY) -- --target-dir $(SHIPPED)
 
-packages: ## Makes unsigned Debian packages of this checkout, in target/packages.
+packages: ## Makes the Debian packages, the archive and the wheels of this checkout, unsigned, in target/packages.
 	@$(NEED) packages
 	@$(MAKE) shipped
-	@rm -f "$(CARGO_TARGET_DIR)"/packages/conclave*.deb
+	@rm -f "$(CARGO_TARGET_DIR)"/packages/conclave*.{deb,tar.gz,whl}
 	@cluster/debian/package.sh $(SHIPPED)/release "$(CARGO_TARGET_DIR)"/packages $(ONLY)
+	@cluster/release/downloads.py $(SHIPPED)/release "$(CARGO_TARGET_DIR)"/packages $(ONLY)
 
 docs: ## Builds the manual as a site with a search, in target/docs.
 	@cluster/release/book.py "$(CARGO_TARGET_DIR)"/docs
@@ -166,7 +167,7 @@ SUITE_TARGETS := $(addprefix test-,$(sort $(SUITES) kubernetes s3))
 LATER_BUILDS := api-docs tested-bridge $(if $(IS_SLOW_TOO),tested-release)
 BUILT := $(addprefix --assume-old=,tested-programs $(LATER_BUILDS))
 
-.PHONY: ci-steps tests format clippy product-tests quick-tests long-tests test-up test-simulation test-debian test-scripts test-doctests \
+.PHONY: ci-steps tests format clippy product-tests quick-tests long-tests test-up test-simulation test-debian test-downloads test-scripts test-doctests \
 	test-reference tested-programs tested-bridge tested-release api-docs $(SUITE_TARGETS)
 
 # If the work in the background fails, it runs again in its turn, and says why.
@@ -181,7 +182,7 @@ tests: tested-programs
 	@$(WHEN_IDLE) $(MAKE) $(BUILT) test-simulation & failed=0; \
 	$(MAKE) $(BUILT) long-tests || failed=1; \
 	$(MAKE) --keep-going test-doctests quick-tests $(LATER_BUILDS) || failed=1; \
-	$(MAKE) $(BUILT) --keep-going --jobs 3 --output-sync $(addprefix test-,debian $(SUITES) reference scripts) || failed=1; \
+	$(MAKE) $(BUILT) --keep-going --jobs 3 --output-sync $(addprefix test-,debian $(SUITES) downloads reference scripts) || failed=1; \
 	wait $$! && exit $$failed
 
 format:
@@ -252,6 +253,9 @@ test-bridge: tested-bridge
 
 test-debian: $(if $(IS_SLOW_TOO),tested-release,tested-programs tested-bridge)
 	@$(STEP) debian cluster/debian/test.sh $(if $(IS_SLOW_TOO),$(SHIPPED)/release,$(PROGRAMS))
+
+test-downloads: $(if $(IS_SLOW_TOO),tested-release,tested-programs)
+	@$(STEP) downloads env CONCLAVE_BIN_DIR=$(if $(IS_SLOW_TOO),$(SHIPPED)/release,$(PROGRAMS)) chaos/harness/run downloads
 
 test-reference: tested-programs
 	@$(STEP) reference env CONCLAVE_BIN_DIR=$(PROGRAMS) $(PROGRAMS)/reference --check

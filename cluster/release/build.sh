@@ -3,8 +3,8 @@
 #
 #   build.sh FOLDER [PROFILE]
 #
-# FOLDER must not exist. The programs are then in FOLDER/programs. The packages, their bills of materials and their licences
-# are in FOLDER/out.
+# FOLDER must not exist. The programs are then in FOLDER/programs. The packages, the archive, the wheels, the bills of materials
+# and the licences are in FOLDER/out.
 #
 # A profile says where a node spends its time, and guides the optimiser (docs/adr/0060). No two runs give the same profile. So FOLDER/out
 # has it too, and whoever reproduces a release names it as PROFILE. Without PROFILE, it is recorded here.
@@ -88,3 +88,4 @@ while read -r -u 8 name file _; do
     cluster/release/dependencies.py licenses "$name" >"$folder/out/$name.licenses.txt"
 done 8<<<"$rows"
 DEB_VERSION=$version-1 cluster/debian/package.sh "$folder/programs" "$folder/out"
+cluster/release/downloads.py --version "$version" "$folder/programs" "$folder/out"

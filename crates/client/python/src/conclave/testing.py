@@ -6,6 +6,7 @@ import shlex
 import shutil
 import subprocess
 import sys
+import sysconfig
 import threading
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -91,10 +92,12 @@ def dev_cluster(
 
 def _program() -> str:
     directory = os.environ.get("CONCLAVE_BIN_DIR") or None
-    program = shutil.which("conclaved", path=directory)
+    # The wheel puts the program among the scripts, which are on the PATH only if their environment is activated.
+    scripts_first = os.pathsep.join([sysconfig.get_path("scripts"), *os.get_exec_path()])
+    program = shutil.which("conclaved", path=directory or scripts_first)
     if program is None:
         place = f"in CONCLAVE_BIN_DIR ({directory})" if directory else "on the PATH"
-        advice = "install Conclave, or set CONCLAVE_BIN_DIR to the directory of its programs"
+        advice = "install Conclave or its wheel conclave-programs, or set CONCLAVE_BIN_DIR to its programs' directory"
         raise ConfigError(f"the tests need the program conclaved, which is not {place}: {advice}", "BAD_ENVIRONMENT")
     return program
 
