@@ -87,7 +87,7 @@ class Packages(unittest.TestCase):
         self.assertEqual(programs, {(file, package) for _, file, package, _ in shipped()} | with_the_node)
 
     def test_every_program_has_a_package_that_the_manual_lists(self) -> None:
-        for file, pattern in (("cluster/debian/control", r"^Package: (.*)"), ("docs/operate/install.md", r"^\| `(conclave\S*)` \|")):
+        for file, pattern in (("cluster/debian/control", r"^Package: (.*)"), ("docs/operate/install.md", r"^\| `(conclave[a-z0-9-]*)` \|")):
             with self.subTest(file):
                 names = re.findall(pattern, (ROOT / file).read_text(encoding="utf-8"), re.MULTILINE)
                 self.assertCountEqual(names, [name for name, *_ in shipped()])
