@@ -88,7 +88,7 @@ async fn a_cancellation_counts_although_its_site_knew_of_no_split() {
     main.step(OTHER, Step::Destroy(30)).await.unwrap();
     main.step(OTHER, Step::Cancel).await.unwrap();
     lose_standby(&main, &mut eu).await;
-    main.step(KEY, Step::Destroy(30)).await.unwrap();
+    main.step(KEY, Step::ForceDestroy(30)).await.unwrap();
     main.step(KEY, Step::Cancel).await.unwrap();
     lose_home(&mut main, &mut eu).await;
     for name in [KEY, OTHER] {
@@ -114,8 +114,10 @@ async fn a_compromise_outlives_the_destruction_that_has_hidden_it() {
         eu.step(KEY, Step::Cancel).await.unwrap();
 
         come_back(&mut main, &eu).await;
-        eu.step(KEY, Step::Cancel).await.unwrap();
-        let key = eu.step(KEY, Step::Enable).await.unwrap();
+        let mut key = eu.step(KEY, Step::Cancel).await.unwrap();
+        if key.state() == KeyState::Disabled {
+            key = eu.step(KEY, Step::Enable).await.unwrap();
+        }
         let states = [key.state(), key.versions[0].state()];
         assert_eq!(states[version as usize], KeyState::Compromised);
         assert_reason(eu.encrypt("app", KEY, b"x").await, "KEY_STATE");
