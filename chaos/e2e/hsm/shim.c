@@ -253,6 +253,7 @@ static CK_RV shim_C_GetAttributeValue(CK_SESSION_HANDLE session, CK_OBJECT_HANDL
 
 static CK_RV shim_C_FindObjectsInit(CK_SESSION_HANDLE session, CK_ATTRIBUTE *given, CK_ULONG count) {
     TRY(enter("C_FindObjectsInit"));
+    note("search");
     struct template template;
     TRY(copy_template(given, count, &template));
     for (CK_ULONG i = 0; i < count && rule_for(SEARCH_BY, NONE, NONE); i++)

@@ -155,6 +155,14 @@ class Luna(Faults):
 
 
 class Slow(Faults):
+    def test_a_handshake_does_not_search_the_device(self):
+        token = self.token(Imitation)
+        with self.unsealed(token, has_tls_keys_in_hsm=True) as cluster:
+            before = token.count("search")
+            for _ in range(10):
+                cluster("status")
+            self.assertLess(token.count("search") - before, 10)
+
     def test_check_says_what_rate_to_expect(self):
         delays = "takes-us C_SignInit CKM_ECDSA 25000\ntakes-us C_SignInit CKM_SHA256_HMAC 12500"
         token = self.token(Imitation, None, f"{delays}\nwithout CKM_RSA_PKCS_KEY_PAIR_GEN")

@@ -10,8 +10,10 @@ use crate::limits::SIGNATURES_TIMED;
 use conclave_env::hsm::{EcCurve, SignatureScheme};
 use conclave_env::{HsmError, HsmKeyKind};
 use cryptoki::object::{Attribute, ObjectClass, ObjectHandle};
+use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use ring::signature::{ECDSA_P256_SHA256_FIXED, UnparsedPublicKey};
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 const KIND: HsmKeyKind = HsmKeyKind::Ecdsa(EcCurve::P256);
@@ -128,10 +130,10 @@ pub(super) fn rehearse(session: &Session, label: &str) -> Result<Duration, Fault
         let hash = digest(&SHA256, label.as_bytes());
         let point = public.last_chunk::<65>().expect("it ends with a point");
         let public = UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, point);
-        let mut quickest = Duration::MAX;
+        let (signer, mut quickest) = (Signer::default(), Duration::MAX);
         for _ in 0..SIGNATURES_TIMED {
             let begun = Instant::now();
-            let signature = sign(session, label, hash.as_ref())?;
+            let signature = signer.sign(session, label, hash.as_ref())?;
             quickest = quickest.min(begun.elapsed());
             let is_right = public.verify(label.as_bytes(), &signature).is_ok();
             verdict(is_right, private::SIGN, "the signature is wrong")?;
@@ -142,16 +144,49 @@ pub(super) fn rehearse(session: &Session, label: &str) -> Result<Duration, Fault
     tried
 }
 
-pub(super) fn sign(session: &Session, label: &str, digest: &[u8]) -> Result<Vec<u8>, Fault> {
-    let missing = || HsmError::Failed {
-        operation: private::SIGN,
-        detail: format!("it has no certificate key with the label {label}"),
-    };
-    let found = halves(session, ObjectClass::PRIVATE_KEY, label)?;
-    let object = *found.first().ok_or_else(missing)?;
-    if !was_never_outside(session, object)? {
-        return Err(missing().into());
+/// Signs handshakes. It remembers where the private halves are, because a search can take as long as the device has keys.
+#[derive(Default)]
+pub(super) struct Signer(Mutex<BTreeMap<String, ObjectHandle>>);
+
+impl Signer {
+    pub(super) fn sign(
+        &self,
+        session: &Session,
+        label: &str,
+        digest: &[u8],
+    ) -> Result<Vec<u8>, Fault> {
+        let known = self.0.lock().get(label).copied();
+        let object = match known.filter(|object| is_private_half(session, *object, label)) {
+            Some(object) => object,
+            None => self.search(session, label)?,
+        };
+        let key = Held { object, kind: KIND };
+        private::sign(session, key, SignatureScheme::Ecdsa, digest)
     }
-    let key = Held { object, kind: KIND };
-    private::sign(session, key, SignatureScheme::Ecdsa, digest)
+
+    fn search(&self, session: &Session, label: &str) -> Result<ObjectHandle, Fault> {
+        let missing = || HsmError::Failed {
+            operation: private::SIGN,
+            detail: format!("it has no certificate key with the label {label}"),
+        };
+        let found = halves(session, ObjectClass::PRIVATE_KEY, label)?;
+        let object = *found.first().ok_or_else(missing)?;
+        if !was_never_outside(session, object)? {
+            return Err(missing().into());
+        }
+        self.0.lock().insert(label.to_owned(), object);
+        Ok(object)
+    }
+}
+
+/// A module may give the handle of a destroyed key, or of a lost session, to another key. That key must not sign a handshake.
+fn is_private_half(session: &Session, object: ObjectHandle, label: &str) -> bool {
+    let named = [
+        Attribute::Class(ObjectClass::PRIVATE_KEY),
+        Attribute::Token(true),
+        Attribute::Label(label.into()),
+    ];
+    let expected = [named, NEVER_OUTSIDE].concat();
+    let types: Vec<_> = expected.iter().map(Attribute::attribute_type).collect();
+    (session.get_attributes(object, &types)).is_ok_and(|found| found == expected)
 }

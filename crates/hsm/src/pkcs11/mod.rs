@@ -63,6 +63,7 @@ pub struct Pkcs11Hsm {
     quick: Pool,
     long: Pool,
     handshakes: Pool,
+    signer: Arc<certificate::Signer>,
 }
 
 impl Pkcs11Hsm {
@@ -114,6 +115,7 @@ impl Pkcs11Hsm {
                 tested: OnceLock::new(),
             }),
             owner,
+            signer: Arc::default(),
         })
     }
 
@@ -452,9 +454,9 @@ impl Hsm for Pkcs11Hsm {
         label: &str,
         digest: &[u8; 32],
     ) -> Result<Vec<u8>, HsmError> {
-        let (label, digest) = (label.to_owned(), *digest);
+        let (signer, label, digest) = (Arc::clone(&self.signer), label.to_owned(), *digest);
         self.for_certificate(private::SIGN, move |session| {
-            certificate::sign(session, &label, &digest)
+            signer.sign(session, &label, &digest)
         })
         .await
     }

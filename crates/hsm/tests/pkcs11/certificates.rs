@@ -13,6 +13,8 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair, PKCS_ECDSA_P256_SHA256,
     PublicKeyData, SanType, SignatureAlgorithm,
 };
+use ring::digest::{SHA256, digest};
+use ring::signature::{ECDSA_P256_SHA256_FIXED, UnparsedPublicKey};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use x509_parser::prelude::FromDer;
@@ -162,4 +164,34 @@ async fn a_certificate_key_that_somebody_planted_is_refused() {
         }
     }
     assert!(hsm.sign_by_certificate_key("read", &[7; 32]).await.is_err());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_certificate_key_that_somebody_replaced_is_searched_again() {
+    let test = "certificates::a_certificate_key_that_somebody_replaced_is_searched_again";
+    let Some(module) = in_own_process(test, &["one"]) else {
+        return;
+    };
+    let hsm = Pkcs11Hsm::open(config(&module, "one")).unwrap();
+    let (_module, session) = look(&module);
+    let hash = digest(&SHA256, b"hello");
+    let hash = hash.as_ref().try_into().unwrap();
+    for _ in 0..2 {
+        let public = hsm.make_certificate_key("node").await.unwrap();
+        let point = public.last_chunk::<65>().unwrap();
+        let public = UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, point);
+        for _ in 0..2 {
+            let signature = hsm.sign_by_certificate_key("node", hash).await.unwrap();
+            public.verify(b"hello", &signature).unwrap();
+        }
+        let halves = session.find_objects(&[Attribute::Label("node".into())]);
+        for half in halves.unwrap() {
+            session.destroy_object(half).unwrap();
+        }
+    }
+    let refused = hsm.sign_by_certificate_key("node", hash).await.unwrap_err();
+    assert!(
+        refused.to_string().contains("no certificate key"),
+        "{refused}"
+    );
 }
