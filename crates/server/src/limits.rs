@@ -186,8 +186,7 @@ pub const WRITE_BYTES_MIN: usize = 16 * 1024;
 /// A write that can share an entry counts for less, so that more of them do. Other writes, such as changes of rules, would then hold
 /// up other callers for too long.
 pub const SHARED_WRITE_BYTES_MIN: usize = 2 * 1024;
-/// A record or write with more bytes than this counts [`LARGE_WEIGHT`] times, because everything behind it waits for it
-/// on each node.
+/// A write with more bytes than this counts [`LARGE_WEIGHT`] times, because everything behind it waits for it on each node.
 pub const LARGE_BYTES: usize = 2 * 1024;
 /// See [`LARGE_BYTES`].
 pub const LARGE_WEIGHT: usize = 8;
@@ -288,8 +287,14 @@ pub const BACKUP_SILENCE_MAX: Duration = Duration::from_secs(300);
 pub const BACKUPS_MAX: usize = 2;
 /// A backup job gets the identities of this many sets of shares, the newest first.
 pub(crate) const BACKUP_IDENTITY_SETS_MAX: usize = 64;
-/// A page of one keyring's audit records ends after this many records of the whole log.
-pub const RECORDS_EXAMINED_PER_PAGE: u64 = 5_000;
+/// A page of one keyring's audit records ends when the node has read this many records for it.
+pub const RECORDS_EXAMINED_PER_PAGE: usize = 5_000;
+/// How often a node adds the new audit records to the index of keyrings.
+pub const AUDIT_INDEX_INTERVAL: Duration = Duration::from_millis(500);
+/// Segments that a node indexes before it pauses.
+pub(crate) const AUDIT_INDEX_SEGMENTS_AT_ONCE: usize = 4;
+/// Items of KMIP batches that run ahead of their turn on a node. One principal alone gets half of these places.
+pub(crate) const KMIP_ITEMS_AHEAD_MAX: usize = 512;
 /// Keyrings, principals and methods that have their own series in the metrics. Later ones share one label.
 pub const KEYRING_LABELS_MAX: usize = 100;
 pub const PRINCIPAL_LABELS_MAX: usize = 500;

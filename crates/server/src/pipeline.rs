@@ -4,6 +4,7 @@
 mod filling;
 mod key_writes;
 mod refusals;
+mod results;
 
 use crate::callers::{Asker, DiskShares, Slot, Tenant, Turn, Turns};
 use crate::commit::commit;
@@ -12,7 +13,9 @@ use crate::limits::{
     LARGE_BYTES, LARGE_WEIGHT, LOG_BYTES_EACH, RECORDS_WAITING_MAX, WRITE_BYTES_MIN,
 };
 use crate::replica::ReplicaSlot;
-use conclave_core::{BatchId, Body, Command, NodeId, Outcome, UseBatch, UseRecord, Verdict};
+use conclave_core::{
+    BatchId, Body, Command, NodeId, Outcome, UseBatch, UseRecord, UseRefusal, Verdict,
+};
 use filling::{Queue, Size};
 use key_writes::KeyWrite;
 use parking_lot::Mutex;
@@ -37,7 +40,7 @@ struct Part {
     records: Vec<UseRecord>,
     /// Of each record, among those of the call.
     places: Vec<usize>,
-    /// Large records count several times, here and against their principal's limit.
+    /// What counts against the principal's limit.
     weight: Size,
     bytes: usize,
 }
@@ -151,7 +154,7 @@ impl UsePipeline {
             // Without the credential: a caller cannot make it larger, and it would be a quarter of a small record.
             let weight = Size {
                 records: 1,
-                bytes: weighed(bytes - record.authentication.id().len()),
+                bytes: bytes - record.authentication.id().len(),
             };
             let last = parts.pop_if(|it| it.weight.has_room_for(weight));
             let mut part = last.unwrap_or_default();
@@ -200,8 +203,10 @@ impl UsePipeline {
 
 fn tenant_of(record: &UseRecord) -> Tenant {
     match &record.key {
-        // Anybody can be refused in the name of any keyring.
-        Some(key) if record.refusal.is_none() => Tenant::Keyring(key.name.keyring()),
+        // Anybody can be denied in the name of any keyring.
+        Some(key) if !record.refusal.is_some_and(UseRefusal::is_denial) => {
+            Tenant::Keyring(key.name.keyring())
+        }
         Some(_) | None => Tenant::Principal(record.principal.clone()),
     }
 }
@@ -219,7 +224,7 @@ async fn outcome<T>(
     Err(ServiceError::Unknown { why })
 }
 
-/// How much a record or a write of this length counts against its principal's limit. Large ones count several times.
+/// How much a write of this length counts against its principal's limit. Large ones count several times.
 fn weighed(bytes: usize) -> usize {
     bytes.saturating_mul(if bytes > LARGE_BYTES { LARGE_WEIGHT } else { 1 })
 }

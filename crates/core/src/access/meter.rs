@@ -49,6 +49,12 @@ impl Allowance {
             is_part,
         }
     }
+
+    /// The rate that a caller can keep up, rounded up.
+    pub(crate) fn per_second(self) -> Option<u64> {
+        let of_day = self.day.map(|items| items.div_ceil(86_400));
+        self.second.into_iter().chain(of_day).min()
+    }
 }
 
 /// The second or the day in which a quota has no room.

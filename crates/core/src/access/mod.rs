@@ -280,7 +280,7 @@ impl Access {
             })
     }
 
-    pub(crate) fn has_limits(&self, principal: &PrincipalName, keyring: &str) -> bool {
+    pub fn has_limits(&self, principal: &PrincipalName, keyring: &str) -> bool {
         self.timed(principal, keyring).any(Rule::is_limit)
     }
 

@@ -93,6 +93,12 @@ impl State {
         })
     }
 
+    /// How many such uses a second the tightest quota allows in the long run. `None` without a quota.
+    pub fn quota_per_second(&self, record: &UseRecord) -> Option<u64> {
+        let limits = self.limits_on(record).into_iter();
+        limits.filter_map(|(_, part)| part.per_second()).min()
+    }
+
     /// Refuses a new key that no longer fits into a quota.
     pub(super) fn check_creation(&self, call: &Call<'_>, change: &Change) -> Result<(), Refusal> {
         let mut demand = Demand::default();

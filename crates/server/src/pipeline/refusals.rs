@@ -1,9 +1,10 @@
 //! Records refusals before the caller is told. A few refusals of a principal within a second get their own records. The
 //! others wait for the end of the second, and those for one reason share a record, whatever their key, operation or
-//! source: so a caller who is refused over and over cannot fill the log.
+//! source: so a caller who is refused over and over cannot fill the log. A [result](super::results) does not wait.
 
 use super::UsePipeline;
-use crate::callers::{Caller, Pool, Portion};
+use super::results::prompt_records_max;
+use crate::callers::{Caller, Pool, Portion, Slot};
 use crate::commit::commit;
 use crate::error::ServiceError;
 use crate::limits::{
@@ -16,7 +17,7 @@ use conclave_core::{
     UseRecord, UseRefusal, UsedKey, Verdict, Write,
 };
 use conclave_raft::Replica;
-use parking_lot::Mutex;
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::mem;
 use std::sync::Arc;
@@ -76,6 +77,8 @@ struct Inner {
 struct Window {
     /// How many refusals got their own records.
     alone: usize,
+    /// How many results under a quota got their own records.
+    results: u64,
     waiting: Vec<Waiting>,
 }
 
@@ -140,15 +143,23 @@ impl Refusals {
         }))
     }
 
-    /// Records a refusal, alone or with others. The caller gives up its place among the calls under way, because it
-    /// only waits.
+    /// Records a refusal, alone or with others. Unless it is a result, the caller gives up its place among the calls under way,
+    /// because it only waits.
     pub(crate) async fn record(&self, caller: &Caller, mut refused: Refused) -> Judgement {
+        let prompt_max = self.0.replica.get()?.with_state(|state| {
+            refused.hide_contexts_of_strangers(state);
+            match &refused {
+                Refused::Use(record) => prompt_records_max(state, record),
+                Refused::Write { .. } => 0,
+            }
+        });
+        let count = refused.count();
+        if self.take_prompt_record(&caller.principal, prompt_max)? {
+            return (self.commit(refused, count, caller.place(), caller.deadline)).await;
+        }
         caller.step_out();
-        let replica = self.0.replica.get()?;
-        replica.with_state(|state| refused.hide_contexts_of_strangers(state));
         let Some(answer) = self.wait_with_others(&caller.principal, &refused)? else {
-            let count = refused.count();
-            return self.commit(refused, count, caller.deadline).await;
+            return self.commit(refused, count, None, caller.deadline).await;
         };
         match timeout_at(caller.deadline, answer).await {
             Ok(Ok(answer)) => answer,
@@ -161,13 +172,26 @@ impl Refusals {
         }
     }
 
-    /// `None` if the refusal gets its own record.
-    fn wait_with_others(
+    /// Counts a result, unless the principal has had `max` in this second.
+    fn take_prompt_record(
         &self,
         principal: &PrincipalName,
-        refused: &Refused,
-    ) -> Result<Option<oneshot::Receiver<Judgement>>, ServiceError> {
-        let mut windows = self.0.windows.lock();
+        max: u64,
+    ) -> Result<bool, ServiceError> {
+        if max == 0 || max == u64::MAX {
+            return Ok(max > 0);
+        }
+        let mut window = self.window(principal)?;
+        let has_room = window.results < max;
+        window.results += u64::from(has_room);
+        Ok(has_room)
+    }
+
+    fn window(
+        &self,
+        principal: &PrincipalName,
+    ) -> Result<MappedMutexGuard<'_, Window>, ServiceError> {
+        let windows = self.0.windows.lock();
         if !windows.contains_key(principal) {
             if windows.len() >= REFUSED_PRINCIPALS_MAX {
                 return Err(ServiceError::Overloaded {
@@ -176,7 +200,18 @@ impl Refusals {
             }
             tokio::spawn(self.clone().gather(principal.clone()));
         }
-        let window = windows.entry(principal.clone()).or_default();
+        Ok(MutexGuard::map(windows, |windows| {
+            windows.entry(principal.clone()).or_default()
+        }))
+    }
+
+    /// `None` if the refusal gets its own record.
+    fn wait_with_others(
+        &self,
+        principal: &PrincipalName,
+        refused: &Refused,
+    ) -> Result<Option<oneshot::Receiver<Judgement>>, ServiceError> {
+        let mut window = self.window(principal)?;
         if window.alone < REFUSALS_ALONE_MAX {
             window.alone += 1;
             return Ok(None);
@@ -201,7 +236,7 @@ impl Refusals {
             let window = {
                 let mut windows = self.0.windows.lock();
                 let window = windows.get_mut(&principal).map(mem::take);
-                let window = window.filter(|it| it.alone > 0);
+                let window = window.filter(|it| it.alone > 0 || it.results > 0);
                 if window.is_none() {
                     windows.remove(&principal);
                 }
@@ -234,7 +269,9 @@ impl Refusals {
             let Some(first) = alike.first() else { continue };
             let counts = alike.iter().map(|it| it.refused.count());
             let count = counts.fold(0, u32::saturating_add);
-            let judged = self.commit(first.refused.clone(), count, deadline).await;
+            let judged = self
+                .commit(first.refused.clone(), count, None, deadline)
+                .await;
             answer(alike, &judged);
         }
     }
@@ -250,12 +287,18 @@ impl Refusals {
     }
 
     /// Records `count` refusals in one record, which shows the first.
-    async fn commit(&self, first: Refused, count: u32, deadline: Instant) -> Judgement {
+    async fn commit(
+        &self,
+        first: Refused,
+        count: u32,
+        slot: Option<Slot>,
+        deadline: Instant,
+    ) -> Judgement {
         let first = match first {
             Refused::Write { write, .. } => *write,
             Refused::Use(first) => {
                 let records = vec![UseRecord { count, ..*first }];
-                let mut verdicts = self.0.pipeline.record(records, None, deadline).await;
+                let mut verdicts = self.0.pipeline.record(records, slot, deadline).await;
                 return match verdicts.pop().expect("each record has one")? {
                     Verdict::Recorded(_) => Ok(Judged::Right),
                     Verdict::Retry => Ok(Judged::Outdated),

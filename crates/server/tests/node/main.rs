@@ -106,7 +106,6 @@ async fn a_ciphertext_opens_only_as_it_was_made() {
     world.create("demo/second", wire::Protection::Hsm).await;
     for key in ["demo/first", "demo/second"] {
         let blob = world.encrypt("app", key, b"canary").await.unwrap();
-        // All at once: equal refusals wait for each other for up to a second.
         let attempts = (0..blob.len()).map(|place| {
             let mut changed = blob.clone();
             changed[place] ^= 1;

@@ -1,10 +1,11 @@
 //! Refusals in the audit log.
 
-use crate::keys::transition;
+use crate::keys::{Step, transition};
 use crate::world::{World, assert_reason, assert_refused};
 use conclave_proto::v1 as wire;
-use conclave_server::limits::REFUSALS_ALONE_MAX;
+use conclave_server::limits::{REFUSAL_WINDOW, REFUSALS_ALONE_MAX};
 use futures::future::join_all;
+use tokio::time::Instant;
 use tonic::Code;
 
 #[tokio::test]
@@ -98,4 +99,55 @@ async fn refusals_do_not_fill_the_log() {
     let mut personal = entries.iter().filter_map(|it| it.personal_data.as_ref());
     let context = personal.find(|it| !it.context.is_empty());
     assert_eq!(context, None, "strangers fill the log with contexts");
+}
+
+async fn verify_forged(world: &World, version: u32) -> Result<(), tonic::Status> {
+    let request = wire::VerifyMacRequest {
+        key: "demo/mac".to_owned(),
+        version,
+        mac: vec![0; 32],
+        ..Default::default()
+    };
+    world.crypto("app").verify_mac(request).await.map(drop)
+}
+
+/// The clock moves only when somebody waits for it.
+#[tokio::test(start_paused = true)]
+async fn wrong_input_of_a_permitted_caller_never_waits() {
+    let world = World::unsealed().await;
+    world.add_key("demo/mac", wire::Algorithm::HmacSha256).await;
+    let mut forged = world.encrypt("app", "demo/first", b"x").await.unwrap();
+    *forged.last_mut().unwrap() ^= 1;
+    let (before, began) = (world.log().await.len(), Instant::now());
+    for _ in 0..2 * REFUSALS_ALONE_MAX {
+        assert_reason(verify_forged(&world, 1).await, "MAC_INVALID");
+        assert_reason(verify_forged(&world, 99).await, "VERSION_NOT_FOUND");
+        assert_reason(world.decrypt("app", &forged).await, "CIPHERTEXT_INVALID");
+    }
+    assert!(began.elapsed() < REFUSAL_WINDOW / 2);
+    assert_eq!(world.log().await.len() - before, 6 * REFUSALS_ALONE_MAX);
+}
+
+#[tokio::test(start_paused = true)]
+async fn wrong_input_writes_no_more_records_than_valid_input_could() {
+    let world = World::unsealed().await;
+    world.add_key("demo/mac", wire::Algorithm::HmacSha256).await;
+    let records_of_60 = async |version, reason| {
+        tokio::time::sleep(3 * REFUSAL_WINDOW).await;
+        let before = world.log().await.len();
+        for refused in join_all((0..60).map(|_| verify_forged(&world, version))).await {
+            assert_reason(refused, reason);
+        }
+        let records = world.log().await.split_off(before);
+        assert_eq!(records.iter().map(|it| it.count).sum::<u32>(), 60);
+        records.len()
+    };
+    assert_eq!(records_of_60(1, "MAC_INVALID").await, 60);
+    world.add_rule("limit app verify 20/s on demo").await;
+    assert_eq!(
+        records_of_60(1, "MAC_INVALID").await,
+        20 + REFUSALS_ALONE_MAX + 1
+    );
+    world.step("demo/mac", Step::Disable).await.unwrap();
+    assert_eq!(records_of_60(1, "KEY_STATE").await, REFUSALS_ALONE_MAX + 1);
 }

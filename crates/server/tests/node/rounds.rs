@@ -126,6 +126,21 @@ async fn a_full_batch_with_a_context_for_each_item() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn callers_with_long_contexts_share_entries() {
+    let world = World::unsealed().await;
+    let long = |number| wire::BatchEncryptRequest {
+        context: [("long".to_owned(), "x".repeat(2_500))].into(),
+        ..row("demo/first", number)
+    };
+    let [before, _] = world.rounds();
+    for made in join_all((0..24).map(|it| encrypt(&world, vec![long(it)]))).await {
+        assert!(made.unwrap()[0].is_ok());
+    }
+    let entries = world.rounds()[0] - before;
+    assert!(entries <= 4, "{entries} entries");
+}
+
+#[tokio::test(start_paused = true)]
 async fn creations_rotations_and_destructions_share_entries() {
     let world = World::unsealed().await;
     let keys: Vec<_> = (0..24).map(|it| format!("demo/person-{it}")).collect();
