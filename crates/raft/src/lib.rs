@@ -41,7 +41,7 @@ pub use error::{EraseError, ProposeError, RaftError, ReadError};
 pub use identity::{Identity, format, identity};
 pub use level::TooOld;
 pub use machine::format::check_format;
-pub use machine::{Export, Restoring, export_survivor};
+pub use machine::{Export, KeyringLeaves, Restoring, export_survivor};
 pub use replica::Follower;
 pub use replica::PeerApi;
 pub use replica::Replica;

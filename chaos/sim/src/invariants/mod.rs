@@ -5,6 +5,7 @@ pub(crate) mod commits_are_on_a_quorum;
 pub(crate) mod destroyed_is_erased;
 pub(crate) mod disks_are_alike;
 pub(crate) mod endings_wait_for_their_period;
+pub(crate) mod keyring_lists_are_complete;
 pub(crate) mod keys_survive_handovers;
 pub(crate) mod leader_ids_are_used_once;
 pub(crate) mod leaders_are_complete;

@@ -65,6 +65,7 @@ impl StateMachine {
             standing: watch::Sender::default(),
             clean: Mutex::default(),
             taking: tokio::sync::Mutex::default(),
+            keyring_index: RwLock::default(),
             arriving: tokio::sync::Mutex::default(),
             received: Mutex::default(),
             last_tile: Mutex::default(),

@@ -5,6 +5,7 @@ mod archive;
 mod export;
 pub(crate) mod format;
 mod history;
+mod keyrings;
 mod proof;
 mod restore;
 mod rows;
@@ -31,6 +32,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use tokio::sync::watch;
 
 pub use export::Export;
+pub use keyrings::KeyringLeaves;
 pub use restore::{Restoring, export_survivor};
 pub(crate) use rows::check_level;
 pub use runs::{Run, decode_run, encode_run};
@@ -74,6 +76,8 @@ struct Machine {
     clean: Mutex<Revision>,
     /// Held while a snapshot is taken or installed.
     taking: tokio::sync::Mutex<()>,
+    /// Held while the index of keyrings is read or extended.
+    keyring_index: RwLock<()>,
     /// Held while an arriving snapshot is on the disk but not installed.
     arriving: tokio::sync::Mutex<()>,
     /// The last entry of the snapshot that has partly arrived. `None` if this is unknown, because the parts arrived before a

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 pub(super) const TILE_LEAVES: usize = 1 << TILE_LEVEL;
-/// The row of [`Table::Tiles`] with the number of tiles. The other rows are named by tile.
+/// The row of [`Table::Tiles`] with the number of tiles. The other rows are named by tile, or belong to [`super::keyrings`].
 const COUNT_ROW: &[u8] = b"count";
 
 /// The place of 256 leaves in their segment, and their root.
@@ -284,7 +284,7 @@ fn root_of(rows: &dyn Rows, index: u64) -> Result<Hash, StoreError> {
     row(rows, Table::AuditTree, &subtree.row())?.ok_or_else(|| lost(index))
 }
 
-fn row<const N: usize>(
+pub(super) fn row<const N: usize>(
     rows: &dyn Rows,
     table: Table,
     name: &[u8],

@@ -2,7 +2,7 @@
 
 use super::Replica;
 use crate::error::RaftError;
-use crate::machine::Export;
+use crate::machine::{Export, KeyringLeaves};
 use conclave_core::audit::history::Erasure;
 use conclave_core::{AuditSequence, KeyId, State, audit};
 
@@ -20,6 +20,20 @@ impl Replica {
         limit: usize,
     ) -> Result<Vec<(AuditSequence, Vec<u8>)>, RaftError> {
         Ok(self.core().machine.leaves(start, limit)?)
+    }
+
+    /// The next records from `start` on that name a keyring, as they are stored. Reads at most one tile, which may have none.
+    pub fn audit_records_about(
+        &self,
+        keyring: &str,
+        start: AuditSequence,
+    ) -> Result<KeyringLeaves, RaftError> {
+        Ok(self.core().machine.leaves_about(keyring, start)?)
+    }
+
+    /// Extends the index by which [`Self::audit_records_about`] skips tiles, by at most one segment. Returns false if nothing was left.
+    pub async fn index_keyrings(&self) -> Result<bool, RaftError> {
+        Ok(self.core().machine.index_keyrings().await?)
     }
 
     /// Returns the personal data of records as it is stored, beginning with record `start`. Records without personal data are

@@ -23,7 +23,7 @@ async fn start() -> Cluster {
 }
 
 /// Adds 1,000 refusals for each of these numbers.
-async fn fill(cluster: &Cluster, numbers: std::ops::Range<u64>) {
+pub(crate) async fn fill(cluster: &Cluster, numbers: std::ops::Range<u64>) {
     let record = UseRecord {
         request: RequestId::default(),
         attempt: 0,

@@ -16,6 +16,7 @@ mod damage;
 mod distance;
 mod erasure;
 mod impostors;
+mod keyrings;
 mod level;
 mod lies;
 mod members;

@@ -1,7 +1,8 @@
 //! The background jobs of a node: form the cluster, tick, rotate keys, re-wrap data keys, erase destroyed keys, watch the HSM,
-//! follow the archive, raise the level, leave the cluster, and recover the storage.
+//! follow the archive, index the audit log, raise the level, leave the cluster, and recover the storage.
 
 mod archive;
+mod audit_index;
 mod credentials;
 mod eviction;
 mod handshake;
@@ -51,6 +52,10 @@ pub(crate) fn spawn(
     tasks.spawn(erase_destroyed(context.clone(), stopping.clone()));
     tasks.spawn(eviction::evict_destroyed(context.clone(), stopping.clone()));
     tasks.spawn(archive::follow_archive(context.clone(), stopping.clone()));
+    tasks.spawn(audit_index::index_keyrings(
+        context.clone(),
+        stopping.clone(),
+    ));
     tasks.spawn(level::raise_level(context.clone(), stopping.clone()));
     tasks.spawn(observations::watch_trust(context.clone(), stopping.clone()));
     tasks.spawn(observations::report(context.clone(), stopping.clone()));

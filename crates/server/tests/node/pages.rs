@@ -1,8 +1,9 @@
 //! Pages of lists end before they get large.
 
+use crate::groups::{encrypt, row};
 use crate::world::World;
 use conclave_proto::v1 as wire;
-use conclave_server::limits::PAGE_BYTES_MAX;
+use conclave_server::limits::{AUDIT_INDEX_INTERVAL, PAGE_BYTES_MAX, RECORDS_EXAMINED_PER_PAGE};
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -102,5 +103,43 @@ async fn no_page_of_the_audit_log_is_large() {
             assert_eq!(entry.sequence, next);
             next += 1;
         }
+    }
+}
+
+/// A page ends when the node has read a few thousand records. So one page shows that it has not read the neighbour's.
+#[tokio::test(start_paused = true)]
+async fn the_list_of_a_quiet_keyring_skips_its_neighbours() {
+    let world = World::unsealed().await;
+    for number in 0..3 {
+        world
+            .create(&format!("quiet/k{number}"), wire::Protection::Software)
+            .await;
+        for _ in 0..RECORDS_EXAMINED_PER_PAGE / 2_000 {
+            let rows = (0..1_024).map(|it| row("demo/first", it));
+            encrypt(&world, rows.collect()).await.unwrap();
+        }
+    }
+    world.create("quiet/k3", wire::Protection::Software).await;
+    tokio::time::sleep(2 * AUDIT_INDEX_INTERVAL).await;
+    for (page_size, pages) in [(100, 1), (1, 4)] {
+        let (mut start, mut keys) = (0, Vec::new());
+        for _ in 0..pages {
+            let request = wire::ListAuditRequest {
+                keyring: "quiet".to_owned(),
+                start,
+                page_size,
+                ..Default::default()
+            };
+            let page = world
+                .audit("admin")
+                .list(request)
+                .await
+                .unwrap()
+                .into_inner();
+            assert!(page.entries.iter().all(|it| it.personal_data.is_some()));
+            keys.extend(page.entries.into_iter().map(|it| it.record.unwrap().key));
+            start = page.next;
+        }
+        assert_eq!(keys, ["quiet/k0", "quiet/k1", "quiet/k2", "quiet/k3"]);
     }
 }

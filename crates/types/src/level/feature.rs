@@ -131,6 +131,8 @@ features! {
         Tombstones,
     }
     FIFTH {
+        /// Each node notes which tiles of the audit log have records about which keyring.
+        AuditIndex,
         /// `limit` rules count new keys, and a batch fits into its quotas as a whole.
         CreationQuotas,
         /// Data keys are re-wrapped to an imported version only at the request of a caller who may decrypt them.

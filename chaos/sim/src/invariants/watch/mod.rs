@@ -8,9 +8,10 @@ use super::leaders_are_complete::LeadersAreComplete;
 use super::logs_match::LogsMatch;
 use super::node_ids_are_kept::NodeIdsAreKept;
 use super::{
-    broken, commits_are_on_a_quorum, disks_are_alike, keys_survive_handovers, lives_begin_durable,
-    members_change_safely, rollbacks_are_real, secrets_stay_inside, states_are_equal,
-    states_load_as_saved, tiles_are_durable, votes_are_on_a_quorum,
+    broken, commits_are_on_a_quorum, disks_are_alike, keyring_lists_are_complete,
+    keys_survive_handovers, lives_begin_durable, members_change_safely, rollbacks_are_real,
+    secrets_stay_inside, states_are_equal, states_load_as_saved, tiles_are_durable,
+    votes_are_on_a_quorum,
 };
 use crate::world::machine::{Machine, state_rows};
 use crate::world::trace::{Trace, describe};
@@ -436,6 +437,9 @@ impl Watch {
         secrets.push(("something in clear", CANARY.to_vec()));
         for machine in machines {
             secrets_stay_inside::check(machine.id, &machine.disk, &secrets)?;
+            if let Some(replica) = machine.replica() {
+                keyring_lists_are_complete::check(machine.id, &replica)?;
+            }
         }
         Ok(())
     }

@@ -6,6 +6,7 @@ use conclave_core::{AuditSequence, sha256};
 use conclave_proto::store::v1::{AuditRecord, PersonalData};
 use conclave_proto::v1 as wire;
 use conclave_raft::Replica;
+use conclave_raft::inspect::Run;
 use prost::Message as _;
 use std::collections::BTreeMap;
 
@@ -15,7 +16,18 @@ pub(super) fn read(
     start: AuditSequence,
     count: usize,
 ) -> Result<Vec<wire::AuditEntry>, ServiceError> {
-    let records = replica.audit_records(start, count)?;
+    of_leaves(replica, replica.audit_records(start, count)?)
+}
+
+/// The records must be sorted, and near each other.
+pub(super) fn of_leaves(
+    replica: &Replica,
+    records: Run,
+) -> Result<Vec<wire::AuditEntry>, ServiceError> {
+    let (Some(&(start, _)), Some((last, _))) = (records.first(), records.last()) else {
+        return Ok(Vec::new());
+    };
+    let count = usize::try_from(last.0 - start.0 + 1).unwrap_or(usize::MAX);
     let personal = replica.personal_data(start, count)?;
     let mut personal: BTreeMap<_, _> = personal.into_iter().collect();
     // After the read, so that data that has just expired does not look missing.

@@ -52,28 +52,46 @@ fn read(
 fn oldest(
     replica: &Replica,
     reader: Reader,
-    keyring: &str,
     start: u64,
     size: usize,
 ) -> Result<(Page<wire::AuditEntry>, u64), ServiceError> {
     let (mut page, mut next) = (Page::of(size), start);
     while !page.is_full() {
-        let found = read(
-            replica,
-            reader,
-            next,
-            start.saturating_add(RECORDS_EXAMINED_PER_PAGE),
-        )?;
+        let found = read(replica, reader, next, u64::MAX)?;
         if found.is_empty() {
             break;
         }
         for entry in found {
             if !page.is_full() {
                 next = entry.sequence.saturating_add(1);
-                if let Some(entry) = part_of(keyring, entry) {
-                    page.push(entry);
-                }
+                page.push(entry);
             }
+        }
+    }
+    Ok((page, next))
+}
+
+/// Like [`oldest`], for the auditor of a keyring.
+fn oldest_about(
+    replica: &Replica,
+    keyring: &str,
+    start: u64,
+    size: usize,
+) -> Result<(Page<wire::AuditEntry>, u64), ServiceError> {
+    let (mut page, mut next, mut examined) = (Page::of(size), start, 0);
+    while examined < RECORDS_EXAMINED_PER_PAGE {
+        let found = replica.audit_records_about(keyring, AuditSequence(next))?;
+        let entries = entries::of_leaves(replica, found.leaves)?.into_iter();
+        for entry in entries.filter_map(|entry| part_of(keyring, entry)) {
+            let after = entry.sequence.saturating_add(1);
+            page.push(entry);
+            if page.is_full() {
+                return Ok((page, after));
+            }
+        }
+        (next, examined) = (found.next.0, examined + found.examined);
+        if found.examined == 0 {
+            break;
         }
     }
     Ok((page, next))
@@ -82,9 +100,6 @@ fn oldest(
 /// The record as the auditor of a keyring sees it. A record about two keyrings comes without its personal data, because one of
 /// its contexts belongs to the other keyring.
 fn part_of(keyring: &str, mut entry: wire::AuditEntry) -> Option<wire::AuditEntry> {
-    if keyring == "*" {
-        return Some(entry);
-    }
     let record = entry.record.as_ref()?;
     let is_ours = |name: &str| name.split('/').next() == Some(keyring);
     // A refused alias can name a key of another keyring.
@@ -227,8 +242,10 @@ impl AuditApi {
         let page = || {
             if asked.newest {
                 newest(&replica, reader, size, limit).map(|page| (page, size))
+            } else if keyring == "*" {
+                oldest(&replica, reader, asked.start, limit)
             } else {
-                oldest(&replica, reader, keyring, asked.start, limit)
+                oldest_about(&replica, keyring, asked.start, limit)
             }
         };
         let first = if asked.newest {
