@@ -1,6 +1,7 @@
 """The objects of KMIP: their life, their attributes, and how clients find and move them."""
 
 import hashlib
+import json
 import os
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -354,6 +355,44 @@ class Batches(KmipCase):
             self.assertEqual(kmip.batch([kmip.creation(*aes()), second, ("DESTROY",)], go_on)[2].reason, "ITEM_NOT_FOUND")
         self.assertEqual(len(kmip.batch([create, kmip.creation(*aes())])), 1)
         self.assertEqual(len(kmip.locate()), 4)
+
+    def test_an_error_stops_the_items_that_would_share_its_commit(self):
+        limits = T.USAGE_LIMITS(T.USAGE_LIMITS_TOTAL(16, kind=LONG), T.USAGE_LIMITS_UNIT(enums.UsageLimitsUnit.BYTE))
+        kmip, go_on = self.kmip, T.BATCH_ERROR_CONTINUATION_OPTION(BatchErrorContinuationOption.CONTINUE)
+        active, early, limited = kmip.create(ACTIVE), kmip.create(), kmip.create(ACTIVE, limits)
+        good, missing, refused, counted = (("ENCRYPT", T.UNIQUE_IDENTIFIER(it), ECB, BLOCK) for it in [active, "none", early, limited])
+
+        def failures(items, *options):
+            return [isinstance(it, Refused) for it in kmip.batch(items, *options)]
+
+        self.assertEqual(failures([good] * 3 + [missing] + [good] * 9), [False] * 3 + [True])
+        lines = conclave("audit", "list", "--keyring", self.keyring, "--limit", "1000", "--output", "json").splitlines()
+        records = [json.loads(it)["record"] for it in lines]
+        self.assertEqual([it["reason"] for it in records if it["operation"] == "DecryptDataKey"], ["", "", "", "KEY_NOT_FOUND"])
+        # Only the node refuses this object, so the later items have begun. They must change nothing.
+        self.assertEqual(failures([good, refused, counted, ("GET", T.UNIQUE_IDENTIFIER(active))]), [False, True])
+        self.assertTrue(kmip.attributes(active).FRESH)
+        self.assertEqual(failures([good, refused, good, missing, good, counted, counted, good], go_on), [bool(it) for it in (0, 1, 0, 1, 0, 0, 1, 0)])
+
+    def test_each_page_of_locate_is_a_part_of_the_whole_answer(self):
+        kmip, groups = self.kmip, [T.OBJECT_GROUP("a"), T.OBJECT_GROUP("ab")]
+        made = [kmip.create(*groups[: it % 3], *[ACTIVE] * (it % 2), custom("n", it % 4)) for it in range(24)]
+        kmip.material(made[1])
+        fresh = T.OBJECT_GROUP_MEMBER(enums.ObjectGroupMember.GROUP_MEMBER_FRESH)
+        for attributes, options, fits in [
+            ([], [], lambda _: True),
+            ([groups[0]], [fresh], lambda it: it % 3 and it != 1),
+            ([groups[1], T.STATE(State.ACTIVE), T.OBJECT_TYPE(ObjectType.SYMMETRIC_KEY)], [], lambda it: it % 6 == 5),
+            ([custom("n", 2), T.CRYPTOGRAPHIC_LENGTH(256)], [], lambda it: it % 4 == 2),
+            ([groups[0], ACTIVE], [], lambda it: it % 3 and it % 2),
+            ([T.FRESH(False)], [], lambda it: it == 1),
+            ([T.OBJECT_TYPE(ObjectType.SECRET_DATA)], [], lambda _: False),
+        ]:
+            whole = kmip.locate(*attributes, options=options)
+            self.assertCountEqual(whole, [id for it, id in enumerate(made) if fits(it)])
+            for offset, count in [(0, 0), (0, 1), (2, 3), (20, 9)]:
+                page = kmip("LOCATE", T.MAXIMUM_ITEMS(count), T.OFFSET_ITEMS(offset), *options, *kmip.listed(*attributes))
+                self.assertEqual((page.LOCATED_ITEMS, page.all("UNIQUE_IDENTIFIER")), (len(whole), whole[offset : offset + count]))
 
     def test_a_refused_option_changes_nothing(self):
         twice = [self.kmip.creation(*aes())] * 2

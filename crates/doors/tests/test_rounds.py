@@ -123,6 +123,15 @@ class Kmip(Counting, KmipCase):
         self.once(self.kmip, "DECRYPT", *sealed.value, parameters(block_cipher_mode=BlockCipherMode.GCM))
         self.once(self.kmip, "MAC", id, how, T.DATA(b"x"))
 
+    def test_the_items_of_a_batch_share_entries(self):
+        self.allow("admin")
+        objects = [self.kmip.create(ACTIVE), self.kmip.create(ACTIVE), self.kmip.create(ACTIVE, name("in"), T.EXTRACTABLE(False))]
+        how, before = parameters(block_cipher_mode=BlockCipherMode.GCM), rounds()[0]
+        sealed = self.kmip.batch([("ENCRYPT", T.UNIQUE_IDENTIFIER(objects[it % 3]), how, T.DATA(b"%d" % it)) for it in range(100)])
+        opened = self.kmip.batch([("DECRYPT", *it.value, how) for it in sealed])
+        self.assertLess(rounds()[0] - before, 80)
+        self.assertEqual([it.DATA for it in opened], [b"%d" % it for it in range(100)])
+
     def test_a_key_that_stays_inside(self):
         self.allow("admin")
         id = self.kmip.create(ACTIVE, name("inside"), T.EXTRACTABLE(False))

@@ -122,6 +122,11 @@ impl Pairs {
         self.0.iter().map(|(name, value)| (&**name, &**value))
     }
 
+    /// Sorted by name.
+    pub fn as_slice(&self) -> &[(Box<str>, Box<str>)] {
+        &self.0
+    }
+
     /// The memory that the pairs take, as counted for the state's `ENTRIES_BYTES_MAX`.
     pub fn bytes(&self) -> usize {
         let bytes = |(name, value): (&str, &str)| {

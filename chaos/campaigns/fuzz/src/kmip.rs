@@ -111,6 +111,18 @@ impl Node for StandIn {
         Ok(Box::new(()))
     }
 
+    fn place_ahead(&self, _keyring: &str) -> Option<Memory> {
+        Some(Box::new(()))
+    }
+
+    async fn sift_data_keys(
+        &self,
+        request: tonic::Request<conclave_proto::v1::ListDataKeysRequest>,
+        _: &mut conclave_door_kit::sieve::Sieve<'_>,
+    ) -> Result<conclave_proto::v1::ListDataKeysResponse, Status> {
+        Ok(self.keys().list_data_keys(request).await?.into_inner())
+    }
+
     async fn end_failed_attempt(
         &self,
         _: &conclave_door_kit::attempt::Attempt,

@@ -49,6 +49,8 @@ enum Stage {
     Begun,
     /// The door has read a key, and has announced no use.
     Read,
+    /// The door may read without an announcement.
+    Free,
     Announced(Box<Use>),
     Called,
 }
@@ -100,17 +102,21 @@ impl Attempt {
         )
     }
 
+    pub fn has_called(&self) -> bool {
+        matches!(*self.stage(), Stage::Called)
+    }
+
     /// The use that the door has announced, and has not called.
     pub fn take_uncalled(&self) -> Option<Use> {
         match std::mem::take(&mut *self.stage()) {
             Stage::Announced(coming) => Some(*coming),
-            Stage::Begun | Stage::Read | Stage::Called => None,
+            Stage::Begun | Stage::Read | Stage::Free | Stage::Called => None,
         }
     }
 
     /// For a request in which a use may follow any read, as when KMIP computes the digest of an object.
     pub fn with_free_reads() -> Self {
-        Self(Arc::new(Mutex::new(Stage::Called)))
+        Self(Arc::new(Mutex::new(Stage::Free)))
     }
 
     fn stage(&self) -> MutexGuard<'_, Stage> {

@@ -4,6 +4,7 @@
 pub mod attempt;
 pub mod json;
 pub mod optimistic;
+pub mod sieve;
 pub mod tokens;
 pub mod uuid;
 

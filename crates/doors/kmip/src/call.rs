@@ -9,10 +9,13 @@ use crate::spec::{Enumeration as _, ObjectType, State, Tag};
 use crate::ttlv::{Item, Kind};
 use crate::version::Version;
 use conclave_door_kit::attempt::{self, Attempt, Use};
+use conclave_door_kit::sieve::Sieve;
 use conclave_door_kit::{Crypto, Keys, uuid};
 use conclave_proto::v1::{self, DataKeyIntent};
 use conclave_proto::{AuditOperation, Presented};
-use tonic::{Code, Status};
+use futures::channel::oneshot;
+use futures::future::Shared;
+use tonic::{Code, Request, Status};
 use zeroize::Zeroizing;
 
 pub(crate) type Secret = Zeroizing<Vec<u8>>;
@@ -40,6 +43,17 @@ pub trait Node: Sync {
     fn is_stopping(&self) -> bool;
 
     fn hold(&self, bytes: usize) -> std::result::Result<Memory, Status>;
+
+    /// Lets an item of a batch begin before the earlier ones have ended. `None` if too many do so, or if the caller has a quota on the
+    /// keyring: an item that is abandoned must not use it up.
+    fn place_ahead(&self, keyring: &str) -> Option<Memory>;
+
+    /// `ListDataKeys`, without the data keys that `sieve` has dealt with.
+    async fn sift_data_keys(
+        &self,
+        request: Request<v1::ListDataKeysRequest>,
+        sieve: &mut Sieve<'_>,
+    ) -> std::result::Result<v1::ListDataKeysResponse, Status>;
 
     /// Records the refusal of a use that the door has announced, and has not called.
     async fn end_failed_attempt(&self, attempt: &Attempt) -> std::result::Result<(), Status>;
@@ -84,6 +98,8 @@ pub(crate) struct Call<'a> {
     pub(crate) version: Version,
     /// The id of the object that the batch has made or found last.
     pub(crate) placeholder: Option<String>,
+    /// For an item that runs ahead: ends when all earlier items have their answers, and the batch goes on.
+    pub(crate) turn: Option<Shared<oneshot::Receiver<()>>>,
 }
 
 /// The material of a new data key.
@@ -142,7 +158,19 @@ impl<'a> Call<'a> {
             folder: format!("{keyring}/kmip/"),
             version,
             placeholder: None,
+            turn: None,
         }
+    }
+
+    /// Call this before each change that a use makes: an earlier item may still fail, and stop the batch.
+    pub(crate) async fn await_turn(&self) {
+        if let Some(turn) = self.turn.clone() {
+            let _dropped = turn.await;
+        }
+    }
+
+    pub(crate) fn keyring(&self) -> &str {
+        self.folder.split('/').next().unwrap_or_default()
     }
 
     /// The id in a field of the payload, or else the placeholder.
@@ -245,7 +273,19 @@ impl<'a> Call<'a> {
     pub(crate) async fn object_to_use(&self, id: &str, of_key: AuditOperation) -> Result<Object> {
         if id.starts_with(&self.folder) {
             attempt::announce(self.caller, Use::new(of_key, id));
-            return self.object(id).await;
+            let object = self.object(id).await?;
+            // A slow HSM would not finish many signatures within the deadline that they share.
+            let is_in_hsm = matches!(
+                object.home,
+                Home::Key {
+                    is_in_hsm: true,
+                    ..
+                }
+            );
+            if is_in_hsm && object.kind == ObjectType::PrivateKey {
+                self.await_turn().await;
+            }
+            return Ok(object);
         }
         let opening = Use::new(AuditOperation::DecryptDataKey, &self.wrapping_key);
         attempt::announce(
@@ -399,6 +439,7 @@ impl<'a> Call<'a> {
         id: &str,
         change: impl Fn(Object) -> F,
     ) -> Result<T> {
+        self.await_turn().await;
         for _ in 0..ATTEMPTS_MAX {
             match change(self.object(id).await?).await {
                 Err(failure) if failure.reason == Reason::Changed => {}

@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 
 pub(crate) type Labels = BTreeMap<String, String>;
 
-const ATTRIBUTE: &str = "kmip:";
+pub(crate) const ATTRIBUTE: &str = "kmip:";
 pub(crate) const NAME: &str = "unique:name:";
 pub(crate) const REPLACES: &str = "unique:replaces:";
 pub(crate) const IMPORTED: &str = "unique:id:";
@@ -115,7 +115,7 @@ pub(crate) fn read_all(labels: &Labels) -> Attributes {
     Attributes(all)
 }
 
-fn read(name: &str, text: &str) -> Option<Attribute> {
+pub(crate) fn read(name: &str, text: &str) -> Option<Attribute> {
     if let Some(name) = name.strip_prefix(NAME) {
         let (index, kind) = text.split_once(',')?;
         let value = attribute::name(name, NameType::of(kind.parse().ok()?)?);

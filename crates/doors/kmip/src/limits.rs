@@ -7,6 +7,8 @@ pub(crate) const CHANGE_ANSWER_BYTES: usize = 200;
 /// Levels of structures in a message.
 pub(crate) const DEPTH_MAX: usize = 16;
 pub(crate) const BATCH_ITEMS_MAX: usize = 256;
+/// Items of a batch that wait for their commits together.
+pub(crate) const ITEMS_AHEAD_MAX: usize = 32;
 /// After this time, no more items of a batch begin.
 pub(crate) const BATCH_SECONDS_MAX: i64 = 30;
 /// The bytes of `Unique Batch Item ID` and of `Client Correlation Value`, which the answer repeats.
@@ -20,8 +22,10 @@ pub(crate) const LABELS_MAX: usize = 32;
 pub(crate) const LABEL_BYTES_MAX: usize = 8 * 1024;
 /// The bytes of an attribute's name, and of an id.
 pub(crate) const NAME_BYTES_MAX: usize = 512;
-/// Objects that match one Locate.
+/// Matches that one Locate keeps.
 pub(crate) const LOCATED_MAX: usize = 100_000;
+/// The work that Locate does on labels for one page, while the node holds its state still. A label costs 1, and 1 more for each 64 bytes.
+pub(crate) const SIFTING_MAX: usize = 8_192;
 /// Objects that one Locate opens to compare their digests.
 pub(crate) const DIGESTS_MAX: usize = 64;
 pub(crate) const PAGE_SIZE: u32 = 200;

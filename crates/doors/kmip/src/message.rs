@@ -1,5 +1,6 @@
 //! Reads a message, runs the items of its batch in order, and writes the answer.
 
+use crate::ahead::Ahead;
 use crate::call::{Call, Memory, Node};
 use crate::failure::{Failure, Reason, Result};
 use crate::limits::{
@@ -8,6 +9,7 @@ use crate::limits::{
 use crate::spec::{Continuation, Enumeration as _, Operation, Tag, VERSIONS};
 use crate::ttlv::{HEAD_BYTES, Item, Kind, Ttlv, read_head};
 use crate::version::Version;
+use conclave_door_kit::attempt::Attempt;
 use conclave_proto::Presented;
 use futures::future::BoxFuture;
 use tonic::Status;
@@ -66,30 +68,30 @@ async fn carry_out(
     let mut room = request
         .bytes_max
         .saturating_sub(wrap(message, Vec::new(), began).bytes().len());
-    let mut items = Vec::new();
-    for item in request.message.all(Tag::BatchItem) {
-        let is_late = node.now() > began.saturating_add(BATCH_SECONDS_MAX);
-        let mut result = match payload(item) {
-            Ok(_) if node.is_stopping() => {
-                Err(Reason::General.because("the node stops: send the rest to another node"))
-            }
-            Ok(_) if is_late => Err(Reason::Limit.because(format!(
-                "the batch has run for more than {BATCH_SECONDS_MAX} s: send the rest again"
-            ))),
-            Ok((operation, _)) if operation.changes() && room < CHANGE_ANSWER_BYTES => {
-                Err(too_large())
-            }
-            Ok((operation, payload)) => call.run(operation, payload).await,
-            Err(failure) => Err(failure),
+    let asked: Vec<_> = request.message.all(Tag::BatchItem).collect();
+    let (mut items, mut ahead, mut has_succeeded) = (Vec::new(), Ahead::default(), false);
+    for (index, &item) in asked.iter().enumerate() {
+        // Only after a success, because a refusal usually holds for all items. An error empties the placeholder of the later items.
+        let shares = has_succeeded
+            && (request.on_error != Continuation::Continue || call.placeholder.is_none());
+        let may_begin = |distance: usize| {
+            let later = asked.get(index + distance).filter(|_| shares)?;
+            let read = begin(node, began, *later).ok();
+            read.filter(|(operation, _)| operation.uses_object())
         };
-        if let Err(it) = &mut result
-            && it.reason == Reason::PermissionDenied
-        {
-            it.message = format!(
-                "{} (principal {principal}, objects of {})",
-                it.message, call.wrapping_key
-            );
-        }
+        let mut result = match ahead.next(&call, may_begin).await {
+            Some(result) => result,
+            None => match begin(node, began, item) {
+                Ok((operation, _)) if operation.changes() && room < CHANGE_ANSWER_BYTES => {
+                    Err(too_large())
+                }
+                Ok((operation, payload)) => {
+                    (call.run(Attempt::with_free_reads(), operation, payload)).await
+                }
+                Err(failure) => Err(failure),
+            },
+        };
+        name_the_caller(&mut result, principal, &call);
         let mut written = write_item(Some(item), &result, version);
         // The caller must hear of a change that was made.
         if result.is_ok() && !changes(item) {
@@ -109,6 +111,7 @@ async fn carry_out(
         }
         room = room.saturating_sub(written.bytes().len());
         items.push(written);
+        has_succeeded = result.is_ok();
         if result.is_err() {
             // The next item must not work on an object of an earlier one by mistake.
             call.placeholder = None;
@@ -188,6 +191,31 @@ fn operation_of(item: Item<'_>) -> Option<Operation> {
 
 fn changes(item: Item<'_>) -> bool {
     operation_of(item).is_some_and(Operation::changes)
+}
+
+fn name_the_caller(result: &mut Result<Vec<Ttlv>>, principal: &str, call: &Call<'_>) {
+    if let Err(it) = result
+        && it.reason == Reason::PermissionDenied
+    {
+        it.message = format!(
+            "{} (principal {principal}, objects of {})",
+            it.message, call.wrapping_key
+        );
+    }
+}
+
+/// Reads an item, unless it is too late for a batch that began at `began`.
+fn begin<'a>(node: &dyn Node, began: i64, item: Item<'a>) -> Result<(Operation, Item<'a>)> {
+    let read = payload(item)?;
+    if node.is_stopping() {
+        return Err(Reason::General.because("the node stops: send the rest to another node"));
+    }
+    if node.now() > began.saturating_add(BATCH_SECONDS_MAX) {
+        return Err(Reason::Limit.because(format!(
+            "the batch has run for more than {BATCH_SECONDS_MAX} s: send the rest again"
+        )));
+    }
+    Ok(read)
 }
 
 fn payload(item: Item<'_>) -> Result<(Operation, Item<'_>)> {

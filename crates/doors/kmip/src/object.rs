@@ -11,7 +11,7 @@ use conclave_proto::v1::{self, KeyState};
 use prost_types::Timestamp;
 
 /// The pair of the encryption context that holds a data key's object type.
-const TYPE: &str = "kmip";
+pub(crate) const TYPE: &str = "kmip";
 
 /// The keys that KMIP can describe, with their algorithm and length there.
 #[rustfmt::skip]
@@ -111,7 +111,7 @@ pub(crate) fn timestamp(seconds: i64) -> Timestamp {
 }
 
 /// `None` for what is destroyed, or will be.
-fn state(state: KeyState) -> Option<State> {
+pub(crate) fn state(state: KeyState) -> Option<State> {
     match state {
         KeyState::PreActive => Some(State::PreActive),
         KeyState::Active => Some(State::Active),

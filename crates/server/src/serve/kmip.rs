@@ -1,19 +1,22 @@
 //! The port for KMIP. Its callers have the same certificates as those of the API port. A connection carries one request at a time.
 
-use crate::callers::{Asker, Party, Portion, give_way, parallel};
+use crate::callers::{Asker, Party, Pool, Portion, give_way, parallel};
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::limits::{
-    DEADLINE_DEFAULT, DOOR_MEMORY_FACTOR, KMIP_IDLE_MAX, MESSAGE_TIME_MAX, SMALL_ANSWER_BYTES_MAX,
+    DEADLINE_DEFAULT, DOOR_MEMORY_FACTOR, KMIP_IDLE_MAX, KMIP_ITEMS_AHEAD_MAX, MESSAGE_TIME_MAX,
+    SMALL_ANSWER_BYTES_MAX,
 };
 use crate::services::{CryptoApi, KeyApi};
 use crate::stopping::stopped;
 use conclave_core::observations::LoginKind;
 use conclave_door_kit::attempt::Attempt;
+use conclave_door_kit::sieve::Sieve;
 use conclave_door_kit::{Crypto, Keys};
 use conclave_door_kmip as door;
 use conclave_env::{Incoming, Io, Remote};
 use conclave_proto::Presented;
+use conclave_proto::v1::{ListDataKeysRequest, ListDataKeysResponse};
 use conclave_tls::invitation_of;
 use door::limits::REQUEST_BYTES_MAX;
 use door::ttlv::{HEAD_BYTES, Ttlv, read_head};
@@ -29,6 +32,7 @@ struct Port {
     context: Arc<NodeContext>,
     crypto: CryptoApi,
     keys: KeyApi,
+    items_ahead: Pool,
 }
 
 /// The node as the door sees it.
@@ -47,6 +51,7 @@ pub(crate) async fn kmip(
     let port = Arc::new(Port {
         crypto: CryptoApi::new(context.clone()),
         keys: KeyApi(context.clone()),
+        items_ahead: Pool::new(KMIP_ITEMS_AHEAD_MAX),
         context: context.clone(),
     });
     super::each_connection(context, incoming, stopping, |io, stopping| {
@@ -208,6 +213,25 @@ impl door::Node for Connection {
         Ok(Box::new(
             self.port.context.memory(self.party.principal(), bytes)?,
         ))
+    }
+
+    fn place_ahead(&self, keyring: &str) -> Option<door::Memory> {
+        let (replica, principal) = (
+            self.port.context.replica.get().ok()?,
+            self.party.principal(),
+        );
+        if replica.with_state(|state| state.access().has_limits(principal, keyring)) {
+            return None;
+        }
+        Some(Box::new(self.port.items_ahead.take(principal, 1)?))
+    }
+
+    async fn sift_data_keys(
+        &self,
+        request: tonic::Request<ListDataKeysRequest>,
+        sieve: &mut Sieve<'_>,
+    ) -> Result<ListDataKeysResponse, Status> {
+        Ok(self.port.keys.sift_data_keys(request, sieve).await?)
     }
 
     async fn end_failed_attempt(&self, attempt: &Attempt) -> Result<(), Status> {

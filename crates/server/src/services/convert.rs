@@ -263,7 +263,7 @@ fn wire_period(period: RotationPeriod) -> prost_types::Duration {
     prost_types::Duration { seconds, nanos }
 }
 
-fn state(state: KeyState) -> wire::KeyState {
+pub(super) fn state(state: KeyState) -> wire::KeyState {
     match state {
         KeyState::PreActive => wire::KeyState::PreActive,
         KeyState::Active => wire::KeyState::Active,

@@ -98,6 +98,7 @@ impl Call<'_> {
         if let Home::DataKey { id, .. } = &object.home
             && object.labels.contains_key(label::FRESH)
         {
+            self.await_turn().await;
             let (data_key_id, remove) = (id.clone(), vec![label::FRESH.to_owned()]);
             drop(ask!(self.keys.change_data_key(ChangeDataKeyRequest {
                 data_key_id,

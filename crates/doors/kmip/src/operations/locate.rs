@@ -1,58 +1,22 @@
-//! Locate. An object matches only if it has every attribute of the request: no condition is ever ignored.
+//! Locate: reads the request, and brings the objects to a [`Search`].
 
 use super::Fields;
 use super::attributes::digest;
-use crate::attribute::{Attribute, Attributes, Id, covers};
+use crate::attribute::{Attributes, covers};
 use crate::call::{Call, ask};
-use crate::describe::DESCRIBED;
 use crate::failure::{Reason, Result};
 use crate::label;
 use crate::limits::{
     BATCH_SECONDS_MAX, DIGESTS_MAX, LOCATED_MAX, PAGE_BYTES, PAGE_SIZE, VALUE_ITEMS_MAX,
 };
 use crate::object::Object;
+use crate::search::{Match, Search};
 use crate::spec::{GroupMember, Tag};
 use crate::ttlv::{Item, Kind};
-use conclave_proto::v1::DataKeyIntent;
-use std::cmp::Reverse;
+use conclave_proto::v1::{DataKeyIntent, ListDataKeysRequest};
 
 /// The bit of `Storage Status Mask` for objects that are neither archived nor destroyed.
 const ONLINE: i64 = 1;
-
-/// The newest object sorts first.
-type Found = Vec<(Reverse<i64>, String)>;
-
-fn matches(object: &Object, wanted: &Attributes) -> bool {
-    wanted.0.iter().all(|it| {
-        object
-            .attributes
-            .named(&it.id)
-            .any(|its| fits(its.value.item(), it, wanted))
-    })
-}
-
-fn fits(value: Item<'_>, wanted: &Attribute, all: &Attributes) -> bool {
-    let asked = wanted.value.item();
-    if wanted.is(Tag::CryptographicUsageMask) {
-        return value.number() & asked.number() == asked.number();
-    }
-    if asked.kind() == Kind::DateTime && matches!(wanted.id, Id::Standard(_)) {
-        // Two dates are the ends of a range.
-        let dates = || all.named(&wanted.id).map(|it| it.value.item().number());
-        return (dates().min()..=dates().max()).contains(&Some(value.number()));
-    }
-    covers(value, asked)
-}
-
-fn take_matching(found: &mut Found, objects: impl Iterator<Item = Object>, wanted: &Attributes) {
-    let describes = DESCRIBED.into_iter().any(|it| wanted.get(it).is_some());
-    found.extend(
-        objects
-            .map(|it| if describes { it.described() } else { it })
-            .filter(|it| matches(it, wanted))
-            .map(|it| (Reverse(it.created_at), it.id)),
-    );
-}
 
 fn check_fields(payload: Item<'_>) -> Result<()> {
     let fields = [
@@ -112,23 +76,26 @@ impl Call<'_> {
             return Err(Reason::Limit.because(why));
         }
         self.wrapping_key().await?;
-        let mut found = self.candidates(&wanted).await?;
+        let needed = count.filter(|_| digests.0.is_empty());
+        let needed = needed.map_or(usize::MAX, |count| {
+            count.saturating_add(offset.unwrap_or(0))
+        });
+        // A group hands out its objects in the order in which they came.
+        let mut search = Search::new(&wanted, wants_fresh, needed);
+        self.find_candidates(&wanted, &mut search).await?;
+        let (mut matches, mut found) = (search.matches, search.finish());
         if payload
             .get(Tag::StorageStatusMask)
             .is_some_and(|it| it.number() & ONLINE == 0)
         {
-            found.clear();
+            (matches, found) = (0, Vec::new());
         }
         if !digests.0.is_empty() {
             found = self.with_digest(found, &digests).await?;
-        }
-        found.sort();
-        if wants_fresh {
-            // A group hands out its objects in the order in which they came.
-            found.reverse();
+            matches = found.len();
         }
         let tells = offset.or(count).is_some() && self.version.has(Tag::LocatedItems as u32);
-        let total = tells.then(|| Tag::LocatedItems.count(found.len()));
+        let total = tells.then(|| Tag::LocatedItems.count(matches));
         let ids = found
             .iter()
             .skip(offset.unwrap_or(0))
@@ -139,7 +106,7 @@ impl Call<'_> {
             .collect())
     }
 
-    async fn candidates(&self, wanted: &Attributes) -> Result<Found> {
+    async fn find_candidates(&self, wanted: &Attributes, search: &mut Search<'_>) -> Result<()> {
         let few = if let Some(id) = wanted.get(Tag::UniqueIdentifier) {
             self.find(id.text()).await?
         } else if let Some(name) = wanted.names().next() {
@@ -155,34 +122,33 @@ impl Call<'_> {
                 (one, other) => one.or(other),
             }
         } else {
-            return self.search(wanted).await;
+            return self.search(search).await;
         };
-        let mut found = Found::new();
-        take_matching(&mut found, few.into_iter(), wanted);
-        Ok(found)
+        search.examine(few.into_iter());
+        Ok(())
     }
 
     /// Looks at all objects of the caller, page after page.
-    async fn search(&self, wanted: &Attributes) -> Result<Found> {
-        let (mut found, end) = (
-            Found::new(),
-            self.node.now().saturating_add(BATCH_SECONDS_MAX),
-        );
+    async fn search(&self, search: &mut Search<'_>) -> Result<()> {
+        let end = self.node.now().saturating_add(BATCH_SECONDS_MAX);
         let (mut data_keys, mut keys) = (Some(String::new()), Some(String::new()));
         let next = |token: String| Some(token).filter(|it| !it.is_empty());
         let mut memory = vec![self.node.hold(PAGE_BYTES)?];
         loop {
-            let known = found.len();
             if let Some(page_token) = data_keys {
-                let page = ask!(self.keys.list_data_keys(ListDataKeysRequest {
+                let request = self.caller.request(ListDataKeysRequest {
                     key: self.wrapping_key.clone(),
                     page_size: PAGE_SIZE,
-                    page_token
-                }))?;
-                let objects = page.data_keys.into_iter().filter_map(Object::of_data_key);
-                self.node
-                    .compute(|| take_matching(&mut found, objects, wanted))
+                    page_token,
+                    ..Default::default()
+                });
+                let mut sifting = search.sifting();
+                let page = self
+                    .node
+                    .sift_data_keys(request, &mut |it| search.sift(&mut sifting, it))
                     .await?;
+                let objects = page.data_keys.into_iter().filter_map(Object::of_data_key);
+                self.node.compute(|| search.examine(objects)).await?;
                 data_keys = next(page.next_page_token);
             } else if let Some(page_token) = keys {
                 let page = ask!(self.keys.list_keys(ListKeysRequest {
@@ -194,22 +160,13 @@ impl Call<'_> {
                     .keys
                     .into_iter()
                     .filter_map(|it| Object::of_key(it, &self.folder));
-                self.node
-                    .compute(|| take_matching(&mut found, objects, wanted))
-                    .await?;
+                self.node.compute(|| search.examine(objects)).await?;
                 keys = next(page.next_page_token);
             } else {
-                return Ok(found);
+                return Ok(());
             }
-            memory.push(
-                self.node.hold(
-                    found[known..]
-                        .iter()
-                        .map(|(_, id)| 2 * size_of::<(i64, String)>() + id.len())
-                        .sum(),
-                )?,
-            );
-            if found.len() > LOCATED_MAX {
+            memory.push(self.node.hold(std::mem::take(&mut search.new_bytes))?);
+            if search.kept() > LOCATED_MAX {
                 return Err(too_many(&format!("more than {LOCATED_MAX} objects match")));
             }
             if self.node.now() > end {
@@ -220,13 +177,17 @@ impl Call<'_> {
         }
     }
 
-    async fn with_digest(&self, candidates: Found, digests: &Attributes) -> Result<Found> {
+    async fn with_digest(
+        &self,
+        candidates: Vec<Match>,
+        digests: &Attributes,
+    ) -> Result<Vec<Match>> {
         if candidates.len() > DIGESTS_MAX {
             return Err(too_many(&format!(
                 "Conclave compares the Digest of at most {DIGESTS_MAX} objects"
             )));
         }
-        let mut found = Found::new();
+        let mut found = Vec::new();
         for (created_at, id) in candidates {
             let Some(object) = self.find(&id).await?.filter(Object::has_digest) else {
                 continue;

@@ -39,7 +39,7 @@ impl Operation {
             )
     }
 
-    fn uses_object(self) -> bool {
+    pub(crate) fn uses_object(self) -> bool {
         matches!(
             self,
             Self::Get
@@ -85,8 +85,13 @@ fn cause_of(reason: Reason) -> Option<Cause> {
 }
 
 impl Call<'_> {
-    pub(crate) async fn run(&mut self, operation: Operation, payload: Item<'_>) -> Fields {
-        let (mut caller, attempt) = (self.caller.clone(), Attempt::with_free_reads());
+    pub(crate) async fn run(
+        &mut self,
+        attempt: Attempt,
+        operation: Operation,
+        payload: Item<'_>,
+    ) -> Fields {
+        let mut caller = self.caller.clone();
         caller.attach(attempt.clone());
         if operation.uses_object() || operation.makes() || operation == Operation::Locate {
             caller.attach(WithoutWaiting);

@@ -14,6 +14,7 @@ use conclave_core::{
     Change, DataKey, DataKeyChange, DataKeyId, Denial, Feature, KeyName, Keys, Labels, Later,
     LifeStep, Permission, Refusal, Revision, State, TimeMs, VersionNumber,
 };
+use conclave_door_kit::sieve::{Glance, Sieve};
 use conclave_proto::v1 as wire;
 
 /// The filter of a list of data keys.
@@ -34,7 +35,12 @@ impl Wanted {
     }
 
     /// One page, and where the next one begins if there may be more.
-    fn page(&self, state: &State, now: TimeMs) -> Result<wire::ListDataKeysResponse, ServiceError> {
+    fn page(
+        &self,
+        state: &State,
+        now: TimeMs,
+        sieve: &mut Sieve<'_>,
+    ) -> Result<wire::ListDataKeysResponse, ServiceError> {
         let (key, _) = state
             .keys()
             .named(&self.key)
@@ -69,7 +75,7 @@ impl Wanted {
                     next_page_token: token.unwrap_or_default(),
                 });
             }
-            if self.fits(data_key) {
+            if self.fits(data_key) && sieve(&glance(id, data_key, now)) {
                 page.push(convert::data_key(&key.info.name, id, data_key, now));
             }
             last = Some(id);
@@ -78,6 +84,16 @@ impl Wanted {
             data_keys: page.entries,
             next_page_token: String::new(),
         })
+    }
+}
+
+fn glance(id: DataKeyId, data_key: &DataKey, now: TimeMs) -> Glance<'_> {
+    Glance {
+        id: id.0,
+        created_at_ms: data_key.created_at.0,
+        state: data_key.life().map(|life| convert::state(life.state(now))),
+        context: data_key.context.as_slice(),
+        labels: data_key.labels.as_slice(),
     }
 }
 
@@ -211,6 +227,25 @@ impl KeyApi {
         caller: &Caller,
         asked: wire::ListDataKeysRequest,
     ) -> Result<wire::ListDataKeysResponse, ServiceError> {
+        self.data_key_page(caller, asked, &mut |_| true).await
+    }
+
+    /// `ListDataKeys` for a door that searches.
+    pub(crate) async fn sift_data_keys(
+        &self,
+        request: tonic::Request<wire::ListDataKeysRequest>,
+        sieve: &mut Sieve<'_>,
+    ) -> Result<wire::ListDataKeysResponse, ServiceError> {
+        let caller = super::admit(&self.0, &request)?;
+        (self.data_key_page(&caller, request.into_inner(), sieve)).await
+    }
+
+    async fn data_key_page(
+        &self,
+        caller: &Caller,
+        asked: wire::ListDataKeysRequest,
+        sieve: &mut Sieve<'_>,
+    ) -> Result<wire::ListDataKeysResponse, ServiceError> {
         let wanted = Wanted {
             key: self.0.key_name(caller, &asked.key).await?,
             version: convert::version(asked.version),
@@ -223,7 +258,7 @@ impl KeyApi {
         let replica = self.0.read(caller, consistency).await?;
         let page = |state: &State| {
             caller.may(state, Permission::ReadKey, state.keys().target(&wanted.key))?;
-            wanted.page(state, self.now(state))
+            wanted.page(state, self.now(state), sieve)
         };
         if !wanted.unique_label.is_empty() {
             let found = replica.with_state(page)?;
