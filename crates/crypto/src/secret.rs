@@ -55,6 +55,11 @@ impl SecretBytes {
         &self.0
     }
 
+    /// For a result that leaves the node. It makes no copy.
+    pub fn into_exposed(self) -> Zeroizing<Vec<u8>> {
+        self.0
+    }
+
     pub fn len(&self) -> usize {
         self.0.len()
     }

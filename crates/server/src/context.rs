@@ -169,7 +169,7 @@ impl NodeContext {
         self.admit_call(request.extensions(), request.metadata(), request_id)
     }
 
-    fn admit_call(
+    pub(crate) fn admit_call(
         &self,
         extensions: &Extensions,
         headers: &MetadataMap,

@@ -43,6 +43,11 @@ impl Pairs {
         Self::within(pairs, Level::FIRST)
     }
 
+    /// Like [`Self::new`], for a single pair.
+    pub fn one(name: &str, value: String) -> Result<Self, PairsError> {
+        Self::checked([(name.into(), value.into())].into(), Level::FIRST)
+    }
+
     /// The labels of a key, which may be more and longer.
     pub fn of_key(pairs: BTreeMap<String, String>) -> Result<Self, PairsError> {
         Self::within(pairs, Feature::ManyLabels.level())
@@ -62,6 +67,13 @@ impl Pairs {
     }
 
     fn within(pairs: BTreeMap<String, String>, level: Level) -> Result<Self, PairsError> {
+        let pairs = pairs.into_iter();
+        let pairs = pairs.map(|(name, value)| (name.into_boxed_str(), value.into_boxed_str()));
+        Self::checked(pairs.collect(), level)
+    }
+
+    /// The pairs must be sorted, and their names must differ.
+    fn checked(pairs: Box<[(Box<str>, Box<str>)]>, level: Level) -> Result<Self, PairsError> {
         let (max, bytes_max) = if level.has(Feature::ManyLabels) {
             (KEY_LABELS_MAX, KEY_LABELS_BYTES_MAX)
         } else {
@@ -91,9 +103,7 @@ impl Pairs {
                 });
             }
         }
-        let pairs = pairs.into_iter();
-        let pairs = pairs.map(|(name, value)| (name.into_boxed_str(), value.into_boxed_str()));
-        Ok(Self(pairs.collect()))
+        Ok(Self(pairs))
     }
 
     pub fn get(&self, name: &str) -> Option<&str> {

@@ -113,6 +113,7 @@ fn ask(key: [u8; 3], head: &[u8], body: &[u8]) -> Option<(Answer, Calls)> {
         &conclave_door_vault::Door::new(
             Box::new(node.clone()),
             Box::new(node.clone()),
+            Box::new(node.clone()),
             Box::new(AnyLogin),
         ),
         &conclave_door_aws::XksDoor::new(Box::new(node.clone()), Box::new(node.clone())),

@@ -2,15 +2,16 @@
 
 mod raw;
 mod tree;
+mod writer;
 
-pub use raw::RawJson;
+pub use raw::{RawJson, Text};
 pub use tree::Json;
+pub use writer::{Writer, write};
 
 use super::Answer;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderValue, StatusCode};
 use serde::Serialize;
-use std::io;
 use zeroize::Zeroizing;
 
 /// Never quotes the input, which may be a plaintext.
@@ -35,24 +36,6 @@ pub fn answer(status: StatusCode, body: Zeroizing<Vec<u8>>) -> Answer {
     answer
 }
 
-/// Counts the bytes first, because a buffer that grows leaves copies that nobody wipes.
 pub fn encode(value: &impl Serialize) -> Zeroizing<Vec<u8>> {
-    let mut count = ByteCount(0);
-    serde_json::to_writer(&mut count, value).expect("answers are JSON");
-    let mut bytes = Zeroizing::new(Vec::with_capacity(count.0));
-    serde_json::to_writer(&mut *bytes, value).expect("answers are JSON");
-    bytes
-}
-
-struct ByteCount(usize);
-
-impl io::Write for ByteCount {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0 += bytes.len();
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
+    write(|out| out.value(value))
 }

@@ -6,6 +6,7 @@ pub mod json;
 pub mod optimistic;
 pub mod sieve;
 pub mod tokens;
+pub mod transit;
 pub mod uuid;
 
 use conclave_proto::v1::UseReply;

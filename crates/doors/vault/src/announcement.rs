@@ -1,6 +1,5 @@
 //! Tells the node which use follows a read of the key, so that a refusal has its audit record.
 
-use crate::encryption::hashed;
 use crate::error::DoorError;
 use crate::exchange::Exchange;
 use crate::limits::{BATCH_ITEMS_MAX, BINDING_BYTES_MAX};
@@ -9,7 +8,8 @@ use crate::route::Action;
 use crate::signing::proofs;
 use conclave_door_kit::attempt::{self, Cause, Context, Use};
 use conclave_door_kit::json::RawJson;
-use conclave_proto::AuditOperation;
+use conclave_proto::{AuditOperation, VAULT_CONTEXT};
+use sha2::{Digest as _, Sha256};
 
 impl Exchange<'_> {
     pub(crate) fn announce(&self, operation: AuditOperation, name: &str) {
@@ -68,4 +68,15 @@ pub(crate) fn complete(coming: &mut Use, body: &[u8], error: &DoorError) {
             .collect(),
         None => vec![context_of(params)],
     };
+}
+
+/// The encryption context of a message that is bound to Vault's context.
+fn hashed(context: &[u8]) -> Context {
+    let pair = || {
+        (
+            VAULT_CONTEXT.to_owned(),
+            hex::encode(Sha256::digest(context)),
+        )
+    };
+    (!context.is_empty()).then(pair).into_iter().collect()
 }

@@ -5,14 +5,13 @@ use crate::error::{DoorError, Result};
 use crate::exchange::Exchange;
 use crate::key_view;
 use crate::limits::BATCH_ITEMS_MAX;
+use crate::output::Output;
 use crate::params::{Bytes, Params};
-use crate::reply::{self, Secret};
+use crate::reply;
 use conclave_door_kit::Answer;
+use conclave_door_kit::json::{Text, Writer};
 use conclave_proto::Reason;
 use http::StatusCode;
-use serde::Serialize;
-use std::collections::BTreeMap;
-use zeroize::{Zeroize, Zeroizing};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Operation {
@@ -24,155 +23,50 @@ pub(crate) enum Operation {
     Verify,
 }
 
-pub(crate) struct Item<T> {
-    /// 0 is the primary version.
-    pub(crate) version: u32,
-    /// Vault's `context`, as the caller has sent it.
-    pub(crate) context: Bytes,
+/// Items with the same terms share an audit record. Items with a new version sort after the others, and those in Vault's own format last.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Terms<'b> {
     /// The input is a ciphertext in Vault's own format.
     pub(crate) is_foreign: bool,
     /// For `rewrap`: the version that encrypts again. 0 is the primary version.
     pub(crate) new_version: u32,
-    pub(crate) input: T,
-}
-
-impl<T> Item<T> {
-    pub(crate) fn new(version: u32, context: Bytes, input: T) -> Self {
-        Self {
-            version,
-            context,
-            is_foreign: false,
-            new_version: 0,
-            input,
-        }
-    }
-}
-
-/// Items that share an audit record.
-pub(crate) struct Group<T: Zeroize> {
+    /// 0 is the primary version.
     pub(crate) version: u32,
-    pub(crate) context: Bytes,
-    pub(crate) is_foreign: bool,
-    pub(crate) new_version: u32,
-    inputs: Vec<Zeroizing<T>>,
-    /// For each input: its place in the batch.
-    places: Vec<usize>,
+    /// Vault's `context`, as the caller has sent it.
+    pub(crate) context: &'b [u8],
 }
 
-#[derive(Serialize)]
-#[serde(untagged)]
-pub(crate) enum Output {
-    Ciphertext {
-        ciphertext: String,
-        key_version: u32,
-        #[serde(skip)]
-        is_message: bool,
-    },
-    Plaintext {
-        plaintext: Secret,
-    },
-    Signature {
-        signature: String,
-        key_version: u32,
-    },
-    Hmac {
-        hmac: String,
-    },
-    Validity {
-        valid: bool,
-    },
+/// A valid item.
+pub(crate) struct Item<'b, T> {
+    pub(crate) terms: Terms<'b>,
+    pub(crate) input: T,
+    /// In the request.
+    index: usize,
 }
 
 pub(crate) type Outcomes = Result<Vec<Result<Output>>>;
 
-/// Makes [`Outcomes`] of the node's answer to a batch call. Each call has its own types, in the module `$response`.
-macro_rules! outcomes {
-    ($answer:expr, $response:ident, $output:expr) => {{
-        use conclave_proto::v1::$response::result::Result as Outcome;
-        use $crate::error::DoorError;
-        $answer.map_err(DoorError::from).map(|answer| {
-            let results = answer.into_inner().results.into_iter();
-            let outcomes = results.map(|it| match it.result {
-                Some(Outcome::Ok(done)) => Ok(done),
-                Some(Outcome::Error(error)) => Err(DoorError::from(error)),
-                None => Err(DoorError::NoResult),
-            });
-            outcomes.map(|it| it.map($output)).collect::<Vec<_>>()
-        })
-    }};
-}
-pub(crate) use outcomes;
-
-/// Makes one call of the requests for all groups, and reads its outcomes like [`outcomes`].
-macro_rules! call {
-    ($exchange:ident.$method:ident($Request:ident: $groups:expr, $id:expr), $response:ident, $output:expr) => {{
-        let request = match <[_; 1]>::try_from($groups.collect::<Vec<_>>()) {
-            Ok([only]) => Some(only),
-            Err(groups) => (!groups.is_empty()).then(|| conclave_proto::v1::$Request {
-                groups,
-                ..Default::default()
-            }),
-        };
-        match request {
-            None => Ok(Vec::new()),
-            Some(mut request) => {
-                request.request_id = $id;
-                let answer = $exchange.crypto.$method($exchange.request(request)).await;
-                $crate::batch::outcomes!(answer, $response, $output)
-            }
-        }
-    }};
-}
-pub(crate) use call;
-
-pub(crate) struct Batch {
+pub(crate) struct Batch<'a> {
     operation: Operation,
     is_single: bool,
     /// The status if some items fail and others do not.
     partial_status: Option<StatusCode>,
-    slots: Vec<Slot>,
+    slots: Vec<Slot<'a>>,
 }
 
-struct Slot {
-    reference: String,
+struct Slot<'a> {
+    reference: Option<Text<'a>>,
     version: u32,
     outcome: Result<Output>,
 }
 
-#[derive(Serialize)]
-struct Row {
-    #[serde(flatten)]
-    output: Option<Output>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    error: Option<String>,
-    reference: String,
-}
-
-impl<T: Zeroize> Group<T> {
-    fn terms(&self) -> (bool, u32, u32, &[u8]) {
-        (
-            self.is_foreign,
-            self.new_version,
-            self.version,
-            &self.context,
-        )
-    }
-}
-
-impl<T: Clone + Zeroize> Group<T> {
-    /// The node wipes this copy.
-    pub(crate) fn inputs(&self) -> Vec<T> {
-        self.inputs.iter().map(|it| T::clone(it)).collect()
-    }
-}
-
-impl Batch {
-    /// An item that `read` refuses fails alone. Groups with a new version come after the others, and groups in Vault's own format last.
-    pub(crate) fn read<T: Zeroize>(
-        params: &mut Params,
+impl<'a> Batch<'a> {
+    /// Returns the valid items, sorted by their terms. An item that `read` refuses fails alone.
+    pub(crate) fn read<'b, T>(
+        params: &mut Params<'a>,
         operation: Operation,
-        read: impl Fn(&mut Params) -> Result<Item<T>>,
-    ) -> Result<(Self, Vec<Group<T>>)> {
+        mut read: impl FnMut(&mut Params<'a>) -> Result<(Terms<'b>, T)>,
+    ) -> Result<(Self, Vec<Item<'b, T>>)> {
         let (input, mut items) = (params.take("batch_input"), Vec::new());
         let mut batch = Self {
             operation,
@@ -187,7 +81,7 @@ impl Batch {
             batch.partial_status = chosen.transpose()?;
         }
         let Some(input) = input else {
-            items.extend(batch.add(String::new(), Ok(read(params)?)));
+            items.extend(batch.add(None, Ok(read(params)?)));
             return Ok((batch, items));
         };
         for name in ["context", "associated_data", "nonce"] {
@@ -196,50 +90,49 @@ impl Batch {
             }
         }
         let malformed = || DoorError::invalid("batch_input", "give a list of objects");
+        let mut own = Params::default();
         for element in input.elements().ok_or_else(malformed)? {
             if batch.slots.len() == BATCH_ITEMS_MAX {
                 let (what, max) = ("items in batch_input", BATCH_ITEMS_MAX);
                 return Err(DoorError::TooMany { what, max });
             }
             let _ = element.members().ok_or_else(malformed)?;
-            let mut own = Params::new(element)?;
-            let reference = own.text("reference")?.unwrap_or_default();
+            own.refill(element)?;
+            let reference = own.borrowed("reference")?;
             let item = read(&mut own);
             if item.is_ok() {
-                params.adopt(own);
+                params.adopt(&own);
             }
-            items.extend(batch.add(reference.as_str().to_owned(), item));
+            items.extend(batch.add(reference, item));
         }
         if batch.slots.is_empty() {
             return Err(DoorError::Missing("batch input to process"));
         }
-        let groups = merge(items);
-        let unbound = groups.iter().filter(|it| it.context.is_empty()).count();
-        if unbound != 0 && unbound != groups.len() {
+        let unbound = items
+            .iter()
+            .filter(|it| it.terms.context.is_empty())
+            .count();
+        if unbound != 0 && unbound != items.len() {
             return Err(DoorError::MixedContexts);
         }
-        Ok((batch, groups))
+        items.sort_by_key(|it| it.terms);
+        Ok((batch, items))
     }
 
     /// A refused call fails the request, unless the cause can be a version.
-    pub(crate) fn record<T: Zeroize>(
-        &mut self,
-        groups: &[Group<T>],
-        outcomes: Outcomes,
-    ) -> Result<()> {
-        let places = groups.iter().flat_map(|it| &it.places);
+    pub(crate) fn record<T>(&mut self, items: &[Item<'_, T>], outcomes: Outcomes) -> Result<()> {
         let outcomes = match outcomes {
             Err(it)
                 if it.has_reason(Reason::KeyState) || it.has_reason(Reason::VersionNotFound) =>
             {
-                places.clone().map(|_| Err(it.clone())).collect()
+                items.iter().map(|_| Err(it.clone())).collect()
             }
             other => other?,
         };
         // Clients repeat a request only if it fails as a whole.
         let mut rest = outcomes.as_slice();
-        for group in groups {
-            let own = rest.split_off(..group.places.len()).unwrap_or_default();
+        for group in items.chunk_by(|one, next| one.terms == next.terms) {
+            let own = rest.split_off(..group.len()).unwrap_or_default();
             let mut errors = own.iter().filter_map(|it| it.as_ref().err());
             if own.iter().all(Result::is_err)
                 && let Some(error) = errors.find(|it| it.is_transient())
@@ -247,13 +140,13 @@ impl Batch {
                 return Err(error.clone());
             }
         }
-        for (place, outcome) in places.zip(outcomes) {
-            self.slots[*place].outcome = match outcome {
+        for (item, outcome) in items.iter().zip(outcomes) {
+            self.slots[item.index].outcome = match outcome {
                 Err(it)
                     if it.has_reason(Reason::SignatureInvalid)
                         || it.has_reason(Reason::MacInvalid) =>
                 {
-                    Ok(Output::Validity { valid: false })
+                    Ok(Output::Validity(false))
                 }
                 other => other,
             };
@@ -261,46 +154,63 @@ impl Batch {
         Ok(())
     }
 
-    /// Returns a valid item as a group of its own.
-    fn add<T: Zeroize>(&mut self, reference: String, item: Result<Item<T>>) -> Option<Group<T>> {
-        let place = self.slots.len();
+    fn add<'b, T>(
+        &mut self,
+        reference: Option<Text<'a>>,
+        item: Result<(Terms<'b>, T)>,
+    ) -> Option<Item<'b, T>> {
+        let index = self.slots.len();
         self.slots.push(Slot {
             reference,
-            version: item.as_ref().map_or(0, |it| it.version),
+            version: item.as_ref().map_or(0, |(terms, _)| terms.version),
             outcome: Err(item.as_ref().err().cloned().unwrap_or(DoorError::NoResult)),
         });
-        let item = item.ok()?;
+        let (mut terms, input) = item.ok()?;
         // Our ciphertexts name their versions, so one group takes all versions.
-        let is_named =
-            !item.is_foreign && matches!(self.operation, Operation::Decrypt | Operation::Rewrap);
-        Some(Group {
-            version: if is_named { 0 } else { item.version },
-            context: item.context,
-            is_foreign: item.is_foreign,
-            new_version: item.new_version,
-            inputs: vec![Zeroizing::new(item.input)],
-            places: vec![place],
+        if !terms.is_foreign && matches!(self.operation, Operation::Decrypt | Operation::Rewrap) {
+            terms.version = 0;
+        }
+        Some(Item {
+            terms,
+            input,
+            index,
         })
     }
 
-    pub(crate) fn lacks_key<T: Zeroize>(&self, group: &Group<T>) -> bool {
-        matches!(
-            self.slots[group.places[0]].outcome,
-            Err(DoorError::KeyNotFound)
-        )
+    pub(crate) fn lacks_key<T>(&self, item: &Item<'_, T>) -> bool {
+        matches!(self.slots[item.index].outcome, Err(DoorError::KeyNotFound))
     }
 
-    /// Whether an item has become a message of ours, and no ciphertext in Vault's own format.
     pub(crate) fn has_message(&self) -> bool {
-        (self.slots.iter()).any(|it| {
-            matches!(
-                it.outcome,
-                Ok(Output::Ciphertext {
-                    is_message: true,
-                    ..
-                })
-            )
-        })
+        (self.slots.iter()).any(|it| it.outcome.as_ref().is_ok_and(Output::is_message))
+    }
+
+    fn write(&self, out: &mut Writer) {
+        if self.is_single
+            && let Ok(output) = &self.slots[0].outcome
+        {
+            out.raw("{");
+            output.write(out);
+            return out.raw("}");
+        }
+        out.raw(r#"{"batch_results":["#);
+        let blank = self.operation.blank();
+        for (index, slot) in self.slots.iter().enumerate() {
+            out.raw(if index == 0 { "{" } else { ",{" });
+            if let Some(output) = slot.outcome.as_ref().ok().or(blank.as_ref()) {
+                output.write(out);
+                out.raw(",");
+            }
+            if let Err(error) = &slot.outcome {
+                out.raw(r#""error":"#);
+                out.value(&format_args!("{error}"));
+                out.raw(",");
+            }
+            out.raw(r#""reference":"#);
+            out.value(&slot.reference.as_deref().unwrap_or_default());
+            out.raw("}");
+        }
+        out.raw("]}");
     }
 
     fn errors(&self) -> impl Iterator<Item = &DoorError> {
@@ -323,19 +233,6 @@ impl Batch {
     }
 }
 
-fn merge<T: Zeroize>(mut groups: Vec<Group<T>>) -> Vec<Group<T>> {
-    groups.sort_by(|one, other| one.terms().cmp(&other.terms()));
-    groups.dedup_by(|next, first| {
-        let is_same = next.terms() == first.terms();
-        if is_same {
-            first.inputs.append(&mut next.inputs);
-            first.places.append(&mut next.places);
-        }
-        is_same
-    });
-    groups
-}
-
 impl Operation {
     /// In Vault, the other operations answer 200, whatever happens to their items.
     fn fails_with_items(self) -> bool {
@@ -345,39 +242,26 @@ impl Operation {
     /// What Vault writes beside the error of an item.
     fn blank(self) -> Option<Output> {
         match self {
-            Self::Decrypt => Some(Output::Plaintext {
-                plaintext: Secret::default(),
-            }),
-            Self::Verify => Some(Output::Validity { valid: false }),
+            Self::Decrypt => Some(Output::Plaintext(Bytes::default())),
+            Self::Verify => Some(Output::Validity(false)),
             Self::Encrypt | Self::Rewrap | Self::Sign => None,
         }
     }
 }
 
 impl Exchange<'_> {
-    pub(crate) async fn finish(&mut self, name: &str, mut batch: Batch) -> Result<Answer> {
+    pub(crate) async fn finish(&mut self, name: &str, mut batch: Batch<'_>) -> Result<Answer> {
         if batch.errors().any(|it| it.has_reason(Reason::KeyState)) {
             self.explain_states(name, &mut batch).await?;
         }
         let status = batch.status()?;
-        if batch.is_single
-            && let Ok(output) = &batch.slots[0].outcome
-        {
-            return Ok(self.answer(output));
-        }
-        let rows = batch.slots.into_iter().map(|slot| Row {
-            error: slot.outcome.as_ref().err().map(ToString::to_string),
-            output: slot.outcome.ok().or_else(|| batch.operation.blank()),
-            reference: slot.reference,
-        });
-        let rows: Vec<_> = rows.collect();
-        let mut answer = self.answer(&BTreeMap::from([("batch_results", rows)]));
+        let mut answer = self.answer_with(&|out| batch.write(out));
         *answer.status_mut() = status;
         Ok(answer)
     }
 
     /// Says in Vault's words why the state refused an item. Only the key shows whether the cause is the key or the version.
-    async fn explain_states(&mut self, name: &str, batch: &mut Batch) -> Result<()> {
+    async fn explain_states(&mut self, name: &str, batch: &mut Batch<'_>) -> Result<()> {
         let key = match self.key(name).await {
             Ok(key) => key,
             Err(absent @ DoorError::KeyNotFound) => return Err(absent),

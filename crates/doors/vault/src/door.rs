@@ -9,6 +9,7 @@ use crate::{logins, reply, system};
 use conclave_door_kit::attempt;
 use conclave_door_kit::optimistic::OptimisticRead;
 use conclave_door_kit::tokens::Tokens;
+use conclave_door_kit::transit::Transit;
 use conclave_door_kit::{Answer, Crypto, Keys, Proof, Visit, WebDoor, WithoutWaiting};
 use http::request::Parts;
 use std::time::SystemTime;
@@ -17,6 +18,7 @@ use zeroize::Zeroizing;
 
 pub struct Door {
     crypto: Box<Crypto>,
+    transit: Box<dyn Transit>,
     keys: Box<Keys>,
     tokens: Box<dyn Tokens>,
 }
@@ -27,16 +29,22 @@ pub struct Door {
 pub struct LongInputs;
 
 impl Door {
-    pub fn new(crypto: Box<Crypto>, keys: Box<Keys>, tokens: Box<dyn Tokens>) -> Self {
+    pub fn new(
+        crypto: Box<Crypto>,
+        transit: Box<dyn Transit>,
+        keys: Box<Keys>,
+        tokens: Box<dyn Tokens>,
+    ) -> Self {
         Self {
             crypto,
+            transit,
             keys,
             tokens,
         }
     }
 
     async fn serve(&self, visit: &Visit) -> Result<Answer> {
-        let begin = || Exchange::begin(&*self.crypto, &*self.keys, visit);
+        let begin = || Exchange::begin(&*self.crypto, &*self.transit, &*self.keys, visit);
         let (mount, key, action) = match Route::parse(&visit.head)? {
             Route::Public(public) => return system::tell(public, visit),
             Route::LogIn => return logins::log_in(&*self.tokens, visit).await,

@@ -1,63 +1,62 @@
 //! The operations `encrypt`, `decrypt` and `datakey`.
 
-use crate::batch::{Batch, Group, Item, Operation, Outcomes, Output, call};
+use crate::batch::{Batch, Item, Operation, Outcomes, Terms};
+use crate::buffer::{Buffer, room_for};
 use crate::error::{DoorError, Result};
 use crate::exchange::Exchange;
 use crate::key_view;
 use crate::limits::{BINDING_BYTES_MAX, INPUT_BYTES_MAX};
+use crate::output::Output;
 use crate::params::{Bytes, Params};
-use crate::reply::Secret;
-use crate::versioned::{self, Versioned};
+use crate::versioned::Versioned;
 use base64::engine::general_purpose::STANDARD;
 use conclave_door_kit::Answer;
-use conclave_proto::VAULT_CONTEXT;
-use conclave_proto::v1::{
-    self, Key, Origin, batch_decrypt_request::Item as Sealed, batch_encrypt_request,
-};
-use serde::Serialize;
-use sha2::{Digest as _, Sha256};
-use std::collections::BTreeMap;
-use std::mem::take;
+use conclave_door_kit::transit::{Each, Encrypted, Row, Rows, Transit};
+use conclave_proto::v1::{self, Key, Origin};
+use futures::future::{BoxFuture, join};
+use tonic::Request;
 
-#[derive(Serialize)]
-struct DataKey {
-    #[serde(flatten)]
-    wrapped: Output,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    plaintext: Option<Secret>,
+/// A plaintext or a ciphertext, with its associated data.
+#[derive(Clone, Copy)]
+pub(crate) struct Input<'b> {
+    pub(crate) bytes: &'b [u8],
+    pub(crate) aad: &'b [u8],
 }
+
+pub(crate) type Items<'b> = [Item<'b, Input<'b>>];
 
 impl Exchange<'_> {
     pub(crate) async fn encrypt(&mut self, name: &str) -> Result<Answer> {
+        let mut room = room_for(self.visit.body.len());
+        let buffer = &mut Buffer::new(&mut room);
         let params = &mut self.params;
         check_padding(params)?;
         let is_convergent = params.flag("convergent_encryption")? == Some(true);
         // The type counts only if the key is missing.
         let algorithm = key_view::read_type(params);
         let default_version = params.number("key_version")?.unwrap_or(0);
-        let (mut batch, mut groups) = Batch::read(params, Operation::Encrypt, |item| {
+        let (mut batch, mut items) = Batch::read(params, Operation::Encrypt, |item| {
             let version = item.number("key_version")?.unwrap_or(default_version);
-            let Binding { context, mut aad } = Binding::read(item)?;
-            let plaintext = item.bytes("plaintext", INPUT_BYTES_MAX)?;
-            let mut plaintext = plaintext.ok_or(DoorError::Missing("plaintext to encrypt"))?;
-            let (plaintext, aad) = (take(&mut *plaintext), take(&mut *aad));
-            let input = batch_encrypt_request::Item { plaintext, aad };
-            Ok(Item::new(version, context, input))
+            let Binding { context, aad } = Binding::read(item, buffer)?;
+            let bytes = item.slice("plaintext", INPUT_BYTES_MAX, buffer)?;
+            let bytes = bytes.ok_or(DoorError::Missing("plaintext to encrypt"))?;
+            let terms = Terms {
+                version,
+                context,
+                ..Terms::default()
+            };
+            Ok((terms, Input { bytes, aad }))
         })?;
-        let requests = |groups: &[Group<_>]| {
-            let request = |it: &Group<_>| to_encrypt(name, it.version, &it.context, it.inputs());
-            groups.iter().map(request).collect()
-        };
-        match self.encrypt_all(requests(&groups)).await {
+        match self.encrypt_all(name, &rows(&items)).await {
             Err(DoorError::KeyNotFound) => {}
             outcomes => {
-                batch.record(&groups, outcomes)?;
+                batch.record(&items, outcomes)?;
                 // Somebody may have created the key meanwhile, so that some groups are done.
-                groups.retain(|it| batch.lacks_key(it));
+                items.retain(|it| batch.lacks_key(it));
             }
         }
-        if !groups.is_empty() {
-            if is_convergent && groups.iter().any(|it| it.context.is_empty()) {
+        if !items.is_empty() {
+            if is_convergent && items.iter().any(|it| it.terms.context.is_empty()) {
                 return Err(DoorError::Missing("context for convergent encryption"));
             }
             let algorithm = algorithm?;
@@ -71,7 +70,7 @@ impl Exchange<'_> {
             };
             self.ensure_key(self.new_key(name, algorithm, origin))
                 .await?;
-            batch.record(&groups, self.encrypt_all(requests(&groups)).await)?;
+            batch.record(&items, self.encrypt_all(name, &rows(&items)).await)?;
         }
         if is_convergent && batch.has_message() {
             return Err(DoorError::invalid(
@@ -83,63 +82,39 @@ impl Exchange<'_> {
     }
 
     pub(crate) async fn decrypt(&mut self, name: &str) -> Result<Answer> {
-        let read = |item: &mut Params| read_ciphertext(item, None);
-        let (mut batch, groups) = Batch::read(&mut self.params, Operation::Decrypt, read)?;
-        let output = |mut it: Bytes| Output::Plaintext {
-            plaintext: Secret::base64(take(&mut *it)),
-        };
-        let opened = self.open(name, &groups).await;
-        let outcomes = opened.map(|all| all.into_iter().map(|it| it.map(output)).collect());
-        batch.record(&groups, outcomes)?;
+        let mut room = room_for(self.visit.body.len());
+        let buffer = &mut Buffer::new(&mut room);
+        let (mut batch, items) = Batch::read(&mut self.params, Operation::Decrypt, |item| {
+            read_ciphertext(item, None, buffer)
+        })?;
+        let outcomes = self.open(name, &items, Output::Plaintext).await;
+        batch.record(&items, outcomes)?;
         self.finish(name, batch).await
     }
 
     /// The two formats need a call each. These wait for the quorum together.
-    pub(crate) async fn open(
+    pub(crate) async fn open<T>(
         &mut self,
         name: &str,
-        groups: &[Group<Sealed>],
-    ) -> Result<Vec<Result<Bytes>>> {
-        let (ours, foreign) = groups.split_at(groups.partition_point(|it| !it.is_foreign));
-        let [our_id, foreign_id] = [ours, foreign].map(|it| {
-            if it.is_empty() {
-                Vec::new()
-            } else {
-                self.next_request_id()
-            }
-        });
-        let (this, plaintext) = (&*self, |it: v1::DecryptResponse| Bytes::new(it.plaintext));
-        let ours = async {
-            let requests = ours.iter().map(|it| v1::BatchDecryptRequest {
-                key: name.to_owned(),
-                context: hashed(&it.context),
-                items: it.inputs(),
-                ..Default::default()
-            });
-            call!(this.batch_decrypt(BatchDecryptRequest: requests, our_id), batch_decrypt_response, plaintext)
-        };
-        let foreign = async {
-            let requests = foreign.iter().map(|it| v1::BatchDecryptForeignRequest {
-                key: name.to_owned(),
-                version: it.version,
-                format: v1::ForeignFormat::Vault.into(),
-                vault_context: it.context.to_vec(),
-                items: it.inputs(),
-                ..Default::default()
-            });
-            call!(this.batch_decrypt_foreign(BatchDecryptForeignRequest: requests, foreign_id), batch_decrypt_response, plaintext)
-        };
-        let (ours, foreign) = futures::future::join(ours, foreign).await;
+        items: &Items<'_>,
+        output: fn(Bytes) -> T,
+    ) -> Result<Vec<Result<T>>> {
+        let all = rows(items);
+        let (ours, foreign) = all.split_at(items.partition_point(|it| !it.terms.is_foreign));
+        let ours = self.call(name, ours, |node, request| node.decrypt(request));
+        let foreign = self.call(name, foreign, |node, request| node.decrypt_foreign(request));
+        let (ours, foreign) = join(ours, foreign).await;
         let hide = DoorError::without_foreign_names;
         let all = ours
             .map_err(hide)?
             .into_iter()
             .chain(foreign.map_err(hide)?);
-        Ok(all.map(|it| it.map_err(hide)).collect())
+        Ok(all.map(|it| it.map(output).map_err(hide)).collect())
     }
 
     pub(crate) async fn data_key(&mut self, name: &str, with_plaintext: bool) -> Result<Answer> {
-        let binding = Binding::read(&mut self.params)?;
+        let mut room = room_for(self.visit.body.len());
+        let binding = Binding::read(&mut self.params, &mut Buffer::new(&mut room))?;
         let bits = self.params.number("bits")?.unwrap_or(256);
         if ![128, 256, 512].contains(&bits) {
             return Err(DoorError::invalid("bit length", "choose 128, 256 or 512"));
@@ -163,64 +138,106 @@ impl Exchange<'_> {
             Ok(made) => made.into_inner(),
             Err(status) => return Err(self.explain(name, status.into()).await),
         };
-        let mut plaintext = Bytes::new(made.plaintext);
+        let plaintext = Bytes::new(made.plaintext);
         // The node's call knows only the primary version.
         let wrapped = if version == 0 {
-            ciphertext(made.version, &made.ciphertext)
+            Output::Ciphertext(Encrypted {
+                version: made.version,
+                ciphertext: made.ciphertext,
+            })
         } else {
-            let item = batch_encrypt_request::Item {
-                plaintext: plaintext.to_vec(),
-                aad: binding.aad.to_vec(),
+            let row = Row {
+                version,
+                context: binding.context,
+                input: &plaintext,
+                aad: binding.aad,
             };
-            let request = to_encrypt(name, version, &binding.context, vec![item]);
-            let outcome = self.encrypt_all(vec![request]).await?.pop();
+            let outcome = self.encrypt_all(name, &[row]).await?.pop();
             outcome.ok_or(DoorError::NoResult)??
         };
-        Ok(self.answer(&DataKey {
-            wrapped,
-            plaintext: with_plaintext.then(|| Secret::base64(take(&mut *plaintext))),
+        let plaintext = Output::Plaintext(plaintext);
+        Ok(self.answer_with(&|out| {
+            out.raw("{");
+            wrapped.write(out);
+            if with_plaintext {
+                out.raw(",");
+                plaintext.write(out);
+            }
+            out.raw("}");
         }))
     }
 
-    pub(crate) async fn encrypt_all(&mut self, groups: Vec<v1::BatchEncryptRequest>) -> Outcomes {
-        call!(
-            self.batch_encrypt(BatchEncryptRequest: groups.into_iter(), self.next_request_id()),
-            batch_encrypt_response,
-            |it| ciphertext(it.version, &it.ciphertext)
-        )
+    pub(crate) async fn encrypt_all(&mut self, name: &str, rows: &[Row<'_>]) -> Outcomes {
+        let made = self.call(name, rows, |node, request| node.encrypt(request));
+        made.await.map(ciphertexts)
     }
 }
 
-pub(crate) fn to_encrypt(
-    name: &str,
-    version: u32,
-    context: &[u8],
-    items: Vec<batch_encrypt_request::Item>,
-) -> v1::BatchEncryptRequest {
-    v1::BatchEncryptRequest {
-        key: name.to_owned(),
-        version,
-        as_vault: Some(v1::AsVault {
-            context: context.to_vec(),
-        }),
-        items,
-        ..Default::default()
+impl<'a> Exchange<'a> {
+    /// Makes one call for all rows, or none if there are no rows.
+    pub(crate) fn call<'r, T>(
+        &mut self,
+        key: &'r str,
+        rows: &'r [Row<'r>],
+        method: Method<T>,
+    ) -> impl Future<Output = Result<Vec<Result<T>>>> + use<'a, 'r, T> {
+        let request_id = (!rows.is_empty()).then(|| self.next_request_id());
+        let (node, caller) = (self.transit, &self.visit.caller);
+        async move {
+            let results = match &request_id {
+                Some(request_id) => {
+                    method(
+                        node,
+                        caller.request(Rows {
+                            request_id,
+                            key,
+                            rows,
+                        }),
+                    )
+                    .await?
+                }
+                None => Vec::new(),
+            };
+            let results = results.into_iter();
+            Ok(results.map(|it| it.map_err(DoorError::from)).collect())
+        }
+    }
+}
+
+type Method<T> = for<'r> fn(&'r dyn Transit, Request<Rows<'r>>) -> BoxFuture<'r, Each<T>>;
+
+pub(crate) fn ciphertexts(made: Vec<Result<Encrypted>>) -> Vec<Result<Output>> {
+    made.into_iter()
+        .map(|it| it.map(Output::Ciphertext))
+        .collect()
+}
+
+pub(crate) fn rows<'b>(items: &Items<'b>) -> Vec<Row<'b>> {
+    items.iter().map(row).collect()
+}
+
+pub(crate) fn row<'b>(item: &Item<'b, Input<'b>>) -> Row<'b> {
+    Row {
+        version: item.terms.version,
+        context: item.terms.context,
+        input: item.input.bytes,
+        aad: item.input.aad,
     }
 }
 
 /// What a ciphertext is bound to.
-struct Binding {
-    context: Bytes,
-    aad: Bytes,
+struct Binding<'b> {
+    context: &'b [u8],
+    aad: &'b [u8],
 }
 
-impl Binding {
-    fn read(params: &mut Params) -> Result<Self> {
+impl<'b> Binding<'b> {
+    fn read(params: &mut Params, buffer: &mut Buffer<'b>) -> Result<Self> {
         params.refuse_text("nonce", "nonces of the caller: the node chooses them")?;
         check_padding(params)?;
         let mut read = |name| {
             params
-                .bytes(name, BINDING_BYTES_MAX)
+                .slice(name, BINDING_BYTES_MAX, buffer)
                 .map(Option::unwrap_or_default)
         };
         Ok(Self {
@@ -236,7 +253,7 @@ fn check_padding(params: &mut Params) -> Result<()> {
         "encrypt_padding_scheme",
         "decrypt_padding_scheme",
     ] {
-        if params.text(name)?.is_some_and(|it| *it != "oaep") {
+        if params.borrowed(name)?.is_some_and(|it| &*it != "oaep") {
             return Err(DoorError::NotOffered(
                 "this padding_scheme: RSA keys encrypt and decrypt only with oaep",
             ));
@@ -245,36 +262,24 @@ fn check_padding(params: &mut Params) -> Result<()> {
     Ok(())
 }
 
-/// The encryption context of a message that is bound to Vault's context.
-pub(crate) fn hashed(context: &[u8]) -> BTreeMap<String, String> {
-    let pair = || {
-        (
-            VAULT_CONTEXT.to_owned(),
-            hex::encode(Sha256::digest(context)),
-        )
-    };
-    (!context.is_empty()).then(pair).into_iter().collect()
-}
-
 /// If `key` is given, our message must belong to it.
-pub(crate) fn read_ciphertext(params: &mut Params, key: Option<&Key>) -> Result<Item<Sealed>> {
-    let read = Versioned::read(params, "ciphertext", &STANDARD)?;
+pub(crate) fn read_ciphertext<'b>(
+    params: &mut Params,
+    key: Option<&Key>,
+    buffer: &mut Buffer<'b>,
+) -> Result<(Terms<'b>, Input<'b>)> {
+    let read = Versioned::read(params, "ciphertext", &STANDARD, buffer)?;
     let is_message = read.is_message();
     if is_message && key.is_some_and(|it| !read.names_key(&it.key_id)) {
         return Err(DoorError::OtherKey);
     }
-    let Binding { context, mut aad } = Binding::read(params)?;
-    let (ciphertext, aad) = (read.bytes, take(&mut *aad));
-    Ok(Item {
+    let Binding { context, aad } = Binding::read(params, buffer)?;
+    let terms = Terms {
         is_foreign: !is_message,
-        ..Item::new(read.version, context, Sealed { ciphertext, aad })
-    })
-}
-
-pub(crate) fn ciphertext(key_version: u32, message: &[u8]) -> Output {
-    Output::Ciphertext {
-        ciphertext: versioned::write(key_version, message, &STANDARD),
-        key_version,
-        is_message: versioned::is_message(key_version, message),
-    }
+        new_version: 0,
+        version: read.version,
+        context,
+    };
+    let bytes = read.bytes;
+    Ok((terms, Input { bytes, aad }))
 }

@@ -5,6 +5,8 @@ use crate::error::{DoorError, Result};
 use crate::limits::UPDATE_ATTEMPTS_MAX;
 use crate::params::Params;
 use crate::{key_view, reply};
+use conclave_door_kit::json::Writer;
+use conclave_door_kit::transit::Transit;
 use conclave_door_kit::{Answer, Crypto, Holder, Keys, Visit};
 use conclave_proto::Reason;
 use conclave_proto::v1::{GetKeyRequest, Key, UpdateKeyRequest};
@@ -14,6 +16,7 @@ use tonic::Request;
 
 pub(crate) struct Exchange<'a> {
     pub(crate) crypto: &'a Crypto,
+    pub(crate) transit: &'a dyn Transit,
     pub(crate) keys: &'a Keys,
     pub(crate) visit: &'a Visit,
     pub(crate) holder: &'a Holder,
@@ -25,13 +28,19 @@ pub(crate) struct Exchange<'a> {
 }
 
 impl<'a> Exchange<'a> {
-    pub(crate) fn begin(crypto: &'a Crypto, keys: &'a Keys, visit: &'a Visit) -> Result<Self> {
+    pub(crate) fn begin(
+        crypto: &'a Crypto,
+        transit: &'a dyn Transit,
+        keys: &'a Keys,
+        visit: &'a Visit,
+    ) -> Result<Self> {
         let holder = visit.holder.as_ref().ok_or(DoorError::Denied)?;
         if visit.node.is_sealed {
             return Err(DoorError::Sealed);
         }
         Ok(Self {
             crypto,
+            transit,
             keys,
             visit,
             holder,
@@ -134,6 +143,11 @@ impl<'a> Exchange<'a> {
     }
 
     pub(crate) fn answer(&mut self, data: &impl Serialize) -> Answer {
+        self.answer_with(&|out| out.value(data))
+    }
+
+    /// `data` writes one value.
+    pub(crate) fn answer_with(&mut self, data: &dyn Fn(&mut Writer)) -> Answer {
         self.warn_of_ignored();
         reply::data(self.visit.request_id, data, &self.warnings)
     }

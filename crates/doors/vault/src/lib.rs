@@ -3,6 +3,7 @@
 
 mod announcement;
 mod batch;
+mod buffer;
 mod byok;
 mod csr;
 mod door;
@@ -16,6 +17,7 @@ mod keys;
 pub mod limits;
 mod logins;
 mod mounts;
+mod output;
 mod params;
 mod random;
 mod reply;

@@ -1,13 +1,14 @@
 //! The parameters of a request or of a batch item. Types are weak, as in Vault: its command line sends every value as a string.
 //! Reading a parameter removes it, so the parameters that stay are those that the door has ignored.
 
+use crate::buffer::{Buffer, room_for};
 use crate::error::{DoorError, Result};
 use crate::limits::{NAME_CHARS_MAX, PARAMETERS_MAX};
+use base64::alphabet;
 use base64::engine::general_purpose::{GeneralPurpose, PAD};
-use base64::{Engine as _, alphabet};
-use conclave_door_kit::json::RawJson;
+use conclave_door_kit::json::{RawJson, Text};
 use conclave_proto::text::ascii;
-use std::collections::BTreeMap;
+use std::borrow::Cow;
 use std::time::Duration;
 use zeroize::Zeroizing;
 
@@ -19,59 +20,77 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
     PAD.with_decode_allow_trailing_bits(true),
 );
 
-pub(crate) struct Params<'a>(BTreeMap<String, RawJson<'a>>);
+/// Sorted by name.
+#[derive(Default)]
+pub(crate) struct Params<'a>(Vec<(Cow<'a, str>, RawJson<'a>)>);
 
 impl<'a> Params<'a> {
     pub(crate) fn of_body(body: &'a [u8]) -> Result<Self> {
         Self::new(RawJson::parse(body).map_err(|_| DoorError::Json)?)
     }
 
-    /// Of two members with the same name, the last counts, as in Vault.
     pub(crate) fn new(object: RawJson<'a>) -> Result<Self> {
-        let mut params = BTreeMap::new();
+        let mut params = Self::default();
+        params.refill(object)?;
+        Ok(params)
+    }
+
+    /// Reads another object into the same memory. Of two members with the same name, the last counts, as in Vault.
+    pub(crate) fn refill(&mut self, object: RawJson<'a>) -> Result<()> {
+        self.0.clear();
         if object.is_null() {
-            return Ok(Self(params));
+            return Ok(());
         }
         for (count, (name, value)) in object.members().ok_or(DoorError::Json)?.enumerate() {
             if count == PARAMETERS_MAX {
                 let (what, max) = ("parameters", PARAMETERS_MAX);
                 return Err(DoorError::TooMany { what, max });
             }
-            let name = name.text().ok_or(DoorError::Json)?;
-            params.insert(ascii(&name, NAME_CHARS_MAX), value);
+            let name = match name.scalar().ok_or(DoorError::Json)? {
+                Text::InBody(name) if is_shown_whole(name) => name.into(),
+                name @ (Text::InBody(_) | Text::Unescaped(_)) => {
+                    ascii(&name, NAME_CHARS_MAX).into()
+                }
+            };
+            self.insert(name, value);
         }
-        Ok(Self(params))
+        Ok(())
     }
 
     /// Whether a parameter is given and not empty. It stays unread.
     pub(crate) fn has(&self, name: &str) -> bool {
-        let value = self.0.get(name);
+        let value = self.peek(name);
         value.is_some_and(|it| match (it.elements(), it.members()) {
             (Some(mut elements), _) => elements.next().is_some(),
             (_, Some(mut members)) => members.next().is_some(),
-            (None, None) => it.text().is_none_or(|text| !text.is_empty()),
+            (None, None) => it.scalar().is_none_or(|text| !text.is_empty()),
         })
     }
 
     pub(crate) fn peek(&self, name: &str) -> Option<RawJson<'a>> {
-        self.0.get(name).copied().filter(|it| !it.is_null())
+        Some(self.0[self.index_of(name)?].1).filter(|it| !it.is_null())
     }
 
     pub(crate) fn take(&mut self, name: &str) -> Option<RawJson<'a>> {
-        self.0.remove(name).filter(|it| !it.is_null())
+        self.remove(name).filter(|it| !it.is_null())
     }
 
     /// `None` if the parameter is absent, `null` or empty.
-    pub(crate) fn text(&mut self, name: &'static str) -> Result<Option<Zeroizing<String>>> {
+    pub(crate) fn borrowed(&mut self, name: &'static str) -> Result<Option<Text<'a>>> {
         Ok(self.scalar(name)?.filter(|it| !it.is_empty()))
     }
 
+    /// A copy of [`Self::borrowed`].
+    pub(crate) fn text(&mut self, name: &'static str) -> Result<Option<Zeroizing<String>>> {
+        Ok(self.borrowed(name)?.map(Into::into))
+    }
+
     pub(crate) fn number(&mut self, name: &'static str) -> Result<Option<u32>> {
-        self.text(name)?.map(|it| number(name, &it)).transpose()
+        self.borrowed(name)?.map(|it| number(name, &it)).transpose()
     }
 
     pub(crate) fn flag(&mut self, name: &'static str) -> Result<Option<bool>> {
-        self.text(name)?.map(|it| flag(name, &it)).transpose()
+        self.borrowed(name)?.map(|it| flag(name, &it)).transpose()
     }
 
     pub(crate) fn duration(&mut self, name: &'static str) -> Result<Option<Duration>> {
@@ -82,15 +101,27 @@ impl<'a> Params<'a> {
 
     /// Decodes base64 of any length. `null` is empty.
     pub(crate) fn long_bytes(&mut self, name: &'static str) -> Result<Option<Bytes>> {
-        let Some(mut text) = self.scalar(name)? else {
+        let Some(text) = self.scalar(name)? else {
             return Ok(None);
         };
-        // The program `base64` breaks its lines, and Go accepts this.
-        text.retain(|it| it != '\n' && it != '\r');
-        let mut bytes = Bytes::default();
-        let decoded = BASE64.decode_vec(text.as_bytes(), &mut bytes);
-        decoded.map_err(|_| DoorError::invalid(name, "illegal base64 data"))?;
+        let mut bytes = room_for(text.len());
+        let length = decode(name, &text, &mut Buffer::new(&mut bytes))?.len();
+        bytes.truncate(length);
         Ok(Some(bytes))
+    }
+
+    /// Like [`Self::bytes`], into the request's buffer.
+    pub(crate) fn slice<'b>(
+        &mut self,
+        name: &'static str,
+        max: usize,
+        buffer: &mut Buffer<'b>,
+    ) -> Result<Option<&'b [u8]>> {
+        let text = self.scalar(name)?;
+        match text.map(|it| decode(name, &it, buffer)).transpose()? {
+            Some(bytes) if bytes.len() > max => Err(DoorError::TooLong { name, max }),
+            bytes => Ok(bytes),
+        }
     }
 
     /// Decodes base64 that goes to the node.
@@ -119,24 +150,49 @@ impl<'a> Params<'a> {
     }
 
     /// Takes over what an item has left unread.
-    pub(crate) fn adopt(&mut self, item: Self) {
+    pub(crate) fn adopt(&mut self, item: &Self) {
         let room = PARAMETERS_MAX.saturating_sub(self.0.len());
-        let unread = item.0.into_iter().take(room);
-        let named = unread.map(|(name, value)| (format!("batch_input.{name}"), value));
-        self.0.extend(named);
+        for (name, value) in item.0.iter().take(room) {
+            self.insert(format!("batch_input.{name}").into(), *value);
+        }
     }
 
     /// The names of the unread parameters that are not empty.
     pub(crate) fn ignored(&self) -> Vec<&str> {
-        let names = self.0.keys().map(String::as_str);
+        let names = self.0.iter().map(|(name, _)| &**name);
         names.filter(|name| self.has(name)).collect()
     }
 
-    fn scalar(&mut self, name: &'static str) -> Result<Option<Zeroizing<String>>> {
+    fn scalar(&mut self, name: &'static str) -> Result<Option<Text<'a>>> {
         let invalid = || DoorError::invalid(name, "give a string, a number or a boolean");
-        let value = self.0.remove(name);
-        value.map(|it| it.text().ok_or_else(invalid)).transpose()
+        let value = self.remove(name);
+        value.map(|it| it.scalar().ok_or_else(invalid)).transpose()
     }
+
+    fn insert(&mut self, name: Cow<'a, str>, value: RawJson<'a>) {
+        match self.0.binary_search_by(|(known, _)| known.cmp(&name)) {
+            Ok(index) => self.0[index].1 = value,
+            Err(index) => self.0.insert(index, (name, value)),
+        }
+    }
+
+    fn remove(&mut self, name: &str) -> Option<RawJson<'a>> {
+        Some(self.0.remove(self.index_of(name)?).1)
+    }
+
+    fn index_of(&self, name: &str) -> Option<usize> {
+        self.0.iter().position(|(known, _)| known == name)
+    }
+}
+
+/// Whether [`ascii`] leaves a name as it is.
+fn is_shown_whole(name: &str) -> bool {
+    name.len() <= NAME_CHARS_MAX && name.bytes().all(|byte| byte.is_ascii_graphic())
+}
+
+fn decode<'b>(name: &'static str, text: &str, buffer: &mut Buffer<'b>) -> Result<&'b [u8]> {
+    let decoded = buffer.decode(&BASE64, text);
+    decoded.ok_or_else(|| DoorError::invalid(name, "illegal base64 data"))
 }
 
 pub(crate) fn number(name: &'static str, text: &str) -> Result<u32> {

@@ -5,6 +5,8 @@ use crate::exchange::Exchange;
 use crate::limits::{RANDOM_BYTES_MAX, RANDOM_CALL_BYTES_MAX};
 use crate::params::{self, Params};
 use crate::reply::Secret;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use conclave_door_kit::Answer;
 use conclave_proto::v1::GenerateRandomRequest;
 use std::collections::BTreeMap;
@@ -33,7 +35,7 @@ impl Format {
     pub(crate) fn write(self, bytes: &[u8]) -> Secret {
         match self {
             Self::Hex => Secret(Zeroizing::new(hex::encode(bytes))),
-            Self::Base64 => Secret::base64(bytes.to_vec()),
+            Self::Base64 => Secret(Zeroizing::new(STANDARD.encode(bytes))),
         }
     }
 }

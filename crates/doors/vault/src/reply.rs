@@ -1,8 +1,7 @@
 //! The bodies and headers of answers.
 
 use crate::error::DoorError;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use conclave_door_kit::json::Writer;
 use conclave_door_kit::{Answer, json, uuid};
 use http::StatusCode;
 use serde::{Serialize, Serializer};
@@ -10,15 +9,7 @@ use serde_json::json;
 use zeroize::Zeroizing;
 
 /// A text of an answer that is wiped.
-#[derive(Default)]
 pub(crate) struct Secret(pub(crate) Zeroizing<String>);
-
-impl Secret {
-    /// Wipes `bytes`.
-    pub(crate) fn base64(bytes: Vec<u8>) -> Self {
-        Self(Zeroizing::new(STANDARD.encode(Zeroizing::new(bytes))))
-    }
-}
 
 impl Serialize for Secret {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
@@ -26,45 +17,39 @@ impl Serialize for Secret {
     }
 }
 
-/// What Vault puts around the data of an answer.
-#[derive(Serialize)]
-struct Envelope<'a, T, A> {
-    request_id: String,
-    lease_id: &'static str,
-    renewable: bool,
-    lease_duration: u32,
-    data: &'a T,
-    wrap_info: (),
-    warnings: Option<&'a [String]>,
-    auth: A,
-}
-
-pub(crate) fn data(request_id: [u8; 16], data: &impl Serialize, warnings: &[String]) -> Answer {
-    enveloped(request_id, data, (), warnings)
+pub(crate) fn data(
+    request_id: [u8; 16],
+    data: &dyn Fn(&mut Writer),
+    warnings: &[String],
+) -> Answer {
+    enveloped(request_id, data, &(), warnings)
 }
 
 /// The answer to a login.
 pub(crate) fn auth(request_id: [u8; 16], auth: &impl Serialize, warnings: &[String]) -> Answer {
-    enveloped(request_id, &(), auth, warnings)
+    enveloped(request_id, &|out| out.raw("null"), auth, warnings)
 }
 
+/// What Vault puts around the data of an answer.
 fn enveloped(
     request_id: [u8; 16],
-    data: &impl Serialize,
-    auth: impl Serialize,
+    data: &dyn Fn(&mut Writer),
+    auth: &impl Serialize,
     warnings: &[String],
 ) -> Answer {
-    let envelope = Envelope {
-        request_id: uuid::format(&request_id),
-        lease_id: "",
-        renewable: false,
-        lease_duration: 0,
-        data,
-        wrap_info: (),
-        warnings: Some(warnings).filter(|it| !it.is_empty()),
-        auth,
-    };
-    bare(StatusCode::OK, &envelope)
+    let request_id = uuid::format(&request_id);
+    let body = json::write(|out| {
+        out.raw(r#"{"request_id":""#);
+        out.raw(&request_id);
+        out.raw(r#"","lease_id":"","renewable":false,"lease_duration":0,"data":"#);
+        data(out);
+        out.raw(r#","wrap_info":null,"warnings":"#);
+        out.value(&Some(warnings).filter(|it| !it.is_empty()));
+        out.raw(r#","auth":"#);
+        out.value(auth);
+        out.raw("}");
+    });
+    json::answer(StatusCode::OK, body)
 }
 
 pub(crate) fn failure(error: &DoorError) -> Answer {

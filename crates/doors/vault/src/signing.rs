@@ -1,14 +1,16 @@
 //! The operations `sign`, `hmac` and `verify`. Each reads the key first, because the meaning of Vault's parameters depends on the
 //! algorithm. The calls then use the key's own name, so an alias that moves meanwhile does no harm.
 
-use crate::batch::{Batch, Item, Operation, Output, call};
+use crate::batch::{Batch, Item, Operation, Terms};
+use crate::buffer::{Buffer, room_for};
 use crate::error::{DoorError, Result};
 use crate::exchange::Exchange;
 use crate::hash::Hash;
 use crate::limits::{BATCH_ITEMS_MAX, INPUT_BYTES_MAX};
-use crate::params::{Bytes, Params};
+use crate::output::Output;
+use crate::params::Params;
 use crate::scheme::{Scheme, Signed};
-use crate::versioned::{self, Versioned};
+use crate::versioned::Versioned;
 use base64::engine::general_purpose::STANDARD;
 use conclave_door_kit::Answer;
 use conclave_door_kit::json::RawJson;
@@ -17,15 +19,46 @@ use conclave_proto::v1::{
     batch_verify_mac_request, batch_verify_request,
 };
 use std::mem::take;
+use zeroize::{Zeroize, Zeroizing};
 
-impl Exchange<'_> {
+/// Makes one call of the requests for all groups. Each call has its own types, in the module `$response`.
+macro_rules! call {
+    ($exchange:ident.$method:ident($Request:ident: $groups:expr), $response:ident, $output:expr) => {{
+        use v1::$response::result::Result as Outcome;
+        let request = match <[_; 1]>::try_from($groups.collect::<Vec<_>>()) {
+            Ok([only]) => Some(only),
+            Err(groups) => (!groups.is_empty()).then(|| v1::$Request {
+                groups,
+                ..Default::default()
+            }),
+        };
+        match request {
+            None => Ok(Vec::new()),
+            Some(mut request) => {
+                request.request_id = $exchange.next_request_id();
+                let answer = $exchange.crypto.$method($exchange.request(request)).await;
+                answer.map_err(DoorError::from).map(|answer| {
+                    let results = answer.into_inner().results.into_iter();
+                    let outcomes = results.map(|it| match it.result {
+                        Some(Outcome::Ok(done)) => Ok(done),
+                        Some(Outcome::Error(error)) => Err(DoorError::from(error)),
+                        None => Err(DoorError::NoResult),
+                    });
+                    outcomes.map(|it| it.map($output)).collect()
+                })
+            }
+        }
+    }};
+}
+
+impl<'a> Exchange<'a> {
     pub(crate) async fn sign(&mut self, name: &str, hash: Option<&str>) -> Result<Answer> {
         use batch_sign_request::item::Input;
         let hash = Hash::read(&mut self.params, hash)?;
         let key = self.key(name).await?;
         let scheme = Scheme::read(&mut self.params, key.algorithm(), hash)?;
         let version = self.params.number("key_version")?.unwrap_or(0);
-        let (mut batch, groups) = Batch::read(&mut self.params, Operation::Sign, |item| {
+        let (mut batch, mut items) = Batch::read(&mut self.params, Operation::Sign, |item| {
             let version = item.number("key_version")?.unwrap_or(version);
             let input = Some(match scheme.read_input(item)? {
                 Signed::Message(it) => Input::Message(it),
@@ -33,22 +66,23 @@ impl Exchange<'_> {
             });
             Ok(unbound(version, batch_sign_request::Item { input }))
         })?;
-        let requests = groups.iter().map(|group| v1::BatchSignRequest {
+        let requests = groups(&mut items).map(|(version, items)| v1::BatchSignRequest {
             key: key.name.clone(),
-            version: group.version,
+            version,
             scheme: scheme.of_node.into(),
-            items: group.inputs(),
+            items,
             ..Default::default()
         });
         let outcomes = call!(
-            self.batch_sign(BatchSignRequest: requests, self.next_request_id()),
+            self.batch_sign(BatchSignRequest: requests),
             batch_sign_response,
             |it| Output::Signature {
-                signature: versioned::write(it.version, &it.signature, scheme.base64),
-                key_version: it.version,
+                version: it.version,
+                bytes: it.signature,
+                base64: scheme.base64,
             }
         );
-        batch.record(&groups, outcomes)?;
+        batch.record(&items, outcomes)?;
         self.finish(name, batch).await
     }
 
@@ -57,7 +91,7 @@ impl Exchange<'_> {
         let key = self.key(name).await?;
         let vault_hash = vault_hash(&key, hash).into();
         let version = self.params.number("key_version")?.unwrap_or(0);
-        let (mut batch, groups) = Batch::read(&mut self.params, Operation::Sign, |item| {
+        let (mut batch, mut items) = Batch::read(&mut self.params, Operation::Sign, |item| {
             let version = item.number("key_version")?.unwrap_or(version);
             let message = read_message(item)?;
             Ok(unbound(
@@ -65,21 +99,22 @@ impl Exchange<'_> {
                 batch_generate_mac_request::Item { message },
             ))
         })?;
-        let requests = groups.iter().map(|group| v1::BatchGenerateMacRequest {
+        let requests = groups(&mut items).map(|(version, items)| v1::BatchGenerateMacRequest {
             key: key.name.clone(),
-            version: group.version,
+            version,
             vault_hash,
-            items: group.inputs(),
+            items,
             ..Default::default()
         });
         let outcomes = call!(
-            self.batch_generate_mac(BatchGenerateMacRequest: requests, self.next_request_id()),
+            self.batch_generate_mac(BatchGenerateMacRequest: requests),
             batch_generate_mac_response,
             |it| Output::Hmac {
-                hmac: versioned::write(it.version, &it.mac, &STANDARD),
+                version: it.version,
+                bytes: it.mac,
             }
         );
-        batch.record(&groups, outcomes)?;
+        batch.record(&items, outcomes)?;
         self.finish(name, batch).await
     }
 
@@ -98,61 +133,66 @@ impl Exchange<'_> {
         self.finish(name, batch).await
     }
 
-    async fn verify_signatures(&mut self, key: &Key, hash: Hash) -> Result<Batch> {
+    async fn verify_signatures(&mut self, key: &Key, hash: Hash) -> Result<Batch<'a>> {
         use batch_verify_request::item::Input;
         let scheme = Scheme::read(&mut self.params, key.algorithm(), hash)?;
-        let (mut batch, groups) = Batch::read(&mut self.params, Operation::Verify, |item| {
-            let Versioned { version, bytes } = Versioned::read(item, "signature", scheme.base64)?;
+        let mut room = room_for(self.visit.body.len());
+        let buffer = &mut Buffer::new(&mut room);
+        let (mut batch, mut items) = Batch::read(&mut self.params, Operation::Verify, |item| {
+            let Versioned { version, bytes } =
+                Versioned::read(item, "signature", scheme.base64, buffer)?;
             let input = Some(match scheme.read_input(item)? {
                 Signed::Message(it) => Input::Message(it),
                 Signed::Digest(it) => Input::Digest(it),
             });
-            let signature = bytes;
+            let signature = bytes.to_vec();
             Ok(unbound(
                 version,
                 batch_verify_request::Item { signature, input },
             ))
         })?;
-        let requests = groups.iter().map(|group| v1::BatchVerifyRequest {
+        let requests = groups(&mut items).map(|(version, items)| v1::BatchVerifyRequest {
             any_salt_length: scheme.has_any_salt,
             key: key.name.clone(),
-            version: group.version,
+            version,
             scheme: scheme.of_node.into(),
-            items: group.inputs(),
+            items,
             ..Default::default()
         });
         let outcomes = call!(
-            self.batch_verify(BatchVerifyRequest: requests, self.next_request_id()),
+            self.batch_verify(BatchVerifyRequest: requests),
             batch_verify_response,
             valid
         );
-        batch.record(&groups, outcomes)?;
+        batch.record(&items, outcomes)?;
         Ok(batch)
     }
 
-    async fn verify_hmacs(&mut self, key: &Key, hash: Hash) -> Result<Batch> {
+    async fn verify_hmacs(&mut self, key: &Key, hash: Hash) -> Result<Batch<'a>> {
         let vault_hash = vault_hash(key, hash).into();
-        let (mut batch, groups) = Batch::read(&mut self.params, Operation::Verify, |item| {
-            let Versioned { version, bytes } = Versioned::read(item, "hmac", &STANDARD)?;
-            let (message, mac) = (read_message(item)?, bytes);
+        let mut room = room_for(self.visit.body.len());
+        let buffer = &mut Buffer::new(&mut room);
+        let (mut batch, mut items) = Batch::read(&mut self.params, Operation::Verify, |item| {
+            let Versioned { version, bytes } = Versioned::read(item, "hmac", &STANDARD, buffer)?;
+            let (message, mac) = (read_message(item)?, bytes.to_vec());
             Ok(unbound(
                 version,
                 batch_verify_mac_request::Item { message, mac },
             ))
         })?;
-        let requests = groups.iter().map(|group| v1::BatchVerifyMacRequest {
+        let requests = groups(&mut items).map(|(version, items)| v1::BatchVerifyMacRequest {
             key: key.name.clone(),
-            version: group.version,
+            version,
             vault_hash,
-            items: group.inputs(),
+            items,
             ..Default::default()
         });
         let outcomes = call!(
-            self.batch_verify_mac(BatchVerifyMacRequest: requests, self.next_request_id()),
+            self.batch_verify_mac(BatchVerifyMacRequest: requests),
             batch_verify_mac_response,
             valid
         );
-        batch.record(&groups, outcomes)?;
+        batch.record(&items, outcomes)?;
         Ok(batch)
     }
 }
@@ -163,8 +203,8 @@ pub(crate) fn proofs(params: &Params) -> (bool, bool) {
     let Some(elements) = params.peek("batch_input").and_then(RawJson::elements) else {
         return of(params);
     };
-    let items = elements.take(BATCH_ITEMS_MAX).flat_map(Params::new);
-    let found = items.map(|it| of(&it));
+    let (elements, mut item) = (elements.take(BATCH_ITEMS_MAX), Params::default());
+    let found = elements.filter_map(|it| item.refill(it).ok().map(|()| of(&item)));
     found.fold((false, false), |all, it| (all.0 || it.0, all.1 || it.1))
 }
 
@@ -188,10 +228,28 @@ fn read_message(item: &mut Params) -> Result<Vec<u8>> {
     ))
 }
 
-fn unbound<T>(version: u32, input: T) -> Item<T> {
-    Item::new(version, Bytes::default(), input)
+fn unbound<T: Zeroize>(version: u32, input: T) -> (Terms<'static>, Zeroizing<T>) {
+    let terms = Terms {
+        version,
+        ..Terms::default()
+    };
+    (terms, Zeroizing::new(input))
+}
+
+/// Moves the inputs out of the items, with the version of each group. The node wipes them.
+fn groups<T: Default + Zeroize>(
+    items: &mut [Item<'static, Zeroizing<T>>],
+) -> impl Iterator<Item = (u32, Vec<T>)> {
+    let groups = items.chunk_by_mut(|one, next| one.terms == next.terms);
+    groups.map(|group| {
+        let version = group[0].terms.version;
+        (
+            version,
+            group.iter_mut().map(|it| take(&mut *it.input)).collect(),
+        )
+    })
 }
 
 fn valid<T>(_verified: T) -> Output {
-    Output::Validity { valid: true }
+    Output::Validity(true)
 }

@@ -3,6 +3,7 @@
 
 mod calling;
 mod node;
+mod transit;
 
 use conclave_proto::DESCRIPTORS;
 use prost_reflect::bytes::Bytes;

@@ -117,6 +117,7 @@ fn door(name: DoorName, node: &Arc<NodeContext>) -> Door {
         DoorName::Vault => (
             "vault",
             Box::new(vault::Door::new(
+                crypto.clone(),
                 crypto,
                 keys,
                 Box::new(TokenApi::new(node.clone())),

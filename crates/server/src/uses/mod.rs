@@ -37,4 +37,4 @@ pub(crate) use rounds::blank_record;
 pub(crate) use run::{ONE_EACH, Results, Use};
 pub(crate) use sign::{Codes, Signatures, Task};
 pub(crate) use uncalled::Uncalled;
-pub(crate) use vault::{DataKeyAsVault, EncryptAsVault, HmacAsVault, writes_vaults_format};
+pub(crate) use vault::{DataKeyAsVault, EncryptAsVault, HmacAsVault, hashed, writes_vaults_format};

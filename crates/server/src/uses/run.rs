@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use conclave_core::{DataKeyUse, Operation, State, UseRecord};
 use conclave_keystore::{Computed, KeystoreError, Unsealed};
 use futures::FutureExt as _;
-use std::collections::BTreeMap;
+use std::iter::once;
 
 /// One result for each item, in order.
 pub(crate) type Results<T> = Vec<Result<T, ServiceError>>;
@@ -136,23 +136,28 @@ impl NodeContext {
         to_use: impl Fn(G, Vec<T>) -> U,
         answer: impl Fn(U::Made, &U::Permit) -> A,
     ) -> Results<A> {
-        let mut groups: BTreeMap<G, (Vec<usize>, Vec<T>)> = BTreeMap::new();
+        let mut valid = Vec::with_capacity(items.len());
         let mut answers = Vec::with_capacity(items.len());
         for (place, item) in items.into_iter().enumerate() {
             match item {
                 Ok((group, item)) => {
-                    let (places, items) = groups.entry(group).or_default();
-                    places.push(place);
-                    items.push(item);
+                    valid.push((group, place, item));
                     answers.push(None);
                 }
                 Err(error) => answers.push(Some(Err(error))),
             }
         }
-        let split = |(group, (places, items))| (places, to_use(group, items));
-        let (places, uses): (Vec<_>, Vec<_>) = groups.into_iter().map(split).unzip();
+        valid.sort_by(|one, other| one.0.cmp(&other.0));
+        let places: Vec<_> = valid.iter().map(|(_, place, _)| *place).collect();
+        let (mut uses, mut rest) = (Vec::new(), valid.into_iter());
+        while let Some((group, _, first)) = rest.next() {
+            let alike = rest.as_slice().iter().take_while(|next| next.0 == group);
+            let alike = alike.count();
+            let others = rest.by_ref().take(alike).map(|(_, _, item)| item);
+            uses.push(to_use(group, once(first).chain(others).collect()));
+        }
         let done = self.run_uses(caller, uses, answer).await;
-        for (place, answer) in places.into_iter().flatten().zip(done) {
+        for (place, answer) in places.into_iter().zip(done) {
             answers[place] = Some(answer);
         }
         answers
@@ -193,7 +198,7 @@ impl NodeContext {
         // In a box, so that each kind of use neither copies this future's code nor proves it `Send` again.
         let ends = self.run_until_recorded(caller, running, &mut stopwatch);
         let ends = ends.boxed().await;
-        let mut answers = Vec::new();
+        let mut answers = Vec::with_capacity(uses.iter().map(|it| it.work.count()).sum());
         for (it, (recorded, keyring)) in uses.into_iter().zip(ends) {
             let (first, permit) = (answers.len(), it.permit.as_ref());
             let release =

@@ -49,9 +49,11 @@ pub(crate) struct Permit {
 }
 
 /// Vault's context as an encryption context.
-pub(super) fn hashed(context: &[u8]) -> EncryptionContext {
-    let pair = (VAULT_CONTEXT.to_owned(), hex::encode(sha256(context)));
-    EncryptionContext::new([pair].into()).expect("the pair is short")
+pub(crate) fn hashed(context: &[u8]) -> EncryptionContext {
+    let mut digits = vec![0; 64];
+    hex::encode_to_slice(sha256(context), &mut digits).expect("a hash has 32 bytes");
+    let digits = String::from_utf8(digits).expect("digits are ASCII");
+    EncryptionContext::one(VAULT_CONTEXT, digits).expect("the pair is short")
 }
 
 pub(super) fn keying(origin: Origin, context: &[u8]) -> Result<Keying<'_>, KeystoreError> {

@@ -2,13 +2,41 @@
 //! escape into a buffer that nobody wipes, and its errors repeat values.
 
 use super::JsonError;
+use memchr::{memchr, memchr2};
 use serde::de::IgnoredAny;
 use std::iter;
+use std::ops::Deref;
 use zeroize::Zeroizing;
 
 /// The text of one well-formed value. There is no `Debug`, because it can be a plaintext.
 #[derive(Clone, Copy)]
 pub struct RawJson<'a>(pub(super) &'a str);
+
+/// A text that stays in the body, unless it has escapes.
+pub enum Text<'a> {
+    InBody(&'a str),
+    Unescaped(Zeroizing<String>),
+}
+
+impl Deref for Text<'_> {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        match self {
+            Self::InBody(text) => text,
+            Self::Unescaped(text) => text,
+        }
+    }
+}
+
+impl From<Text<'_>> for Zeroizing<String> {
+    fn from(text: Text<'_>) -> Self {
+        match text {
+            Text::InBody(text) => Self::new(text.to_owned()),
+            Text::Unescaped(text) => text,
+        }
+    }
+}
 
 impl<'a> RawJson<'a> {
     /// An empty body counts as `null`.
@@ -41,13 +69,24 @@ impl<'a> RawJson<'a> {
     }
 
     /// A string without its escapes, or a number or a boolean as it is written. `null` is empty. `None` for arrays and objects.
-    pub fn text(self) -> Option<Zeroizing<String>> {
+    pub fn scalar(self) -> Option<Text<'a>> {
         match self.0.as_bytes().first()? {
             b'[' | b'{' => None,
-            b'n' => Some(Zeroizing::default()),
-            b'"' => unescape(self.0.strip_prefix('"')?.strip_suffix('"')?),
-            _ => Some(Zeroizing::new(self.0.to_owned())),
+            b'n' => Some(Text::InBody("")),
+            b'"' => {
+                let inner = self.0.strip_prefix('"')?.strip_suffix('"')?;
+                match memchr(b'\\', inner.as_bytes()) {
+                    None => Some(Text::InBody(inner)),
+                    Some(_) => unescape(inner).map(Text::Unescaped),
+                }
+            }
+            _ => Some(Text::InBody(self.0)),
         }
+    }
+
+    /// A copy of [`Self::scalar`].
+    pub fn text(self) -> Option<Zeroizing<String>> {
+        self.scalar().map(Into::into)
     }
 }
 
@@ -63,19 +102,28 @@ fn children(mut rest: &str) -> impl Iterator<Item = RawJson<'_>> {
 
 /// Finds the separator or the closing bracket after the first name or value.
 fn child_bytes(text: &str) -> Option<usize> {
-    let (mut depth, mut in_string, mut is_escaped) = (0_usize, false, false);
-    text.bytes().position(|byte| {
-        match (in_string, byte) {
-            _ if is_escaped => is_escaped = false,
-            (true, b'\\') => is_escaped = true,
-            (_, b'"') => in_string = !in_string,
-            (false, b',' | b':' | b']' | b'}') if depth == 0 => return true,
-            (false, b'[' | b'{') => depth += 1,
-            (false, b']' | b'}') => depth -= 1,
+    let (bytes, mut index, mut depth) = (text.as_bytes(), 0, 0_usize);
+    loop {
+        match bytes.get(index)? {
+            b'"' => index = closing_quote(bytes, index + 1)?,
+            b',' | b':' | b']' | b'}' if depth == 0 => return Some(index),
+            b'[' | b'{' => depth += 1,
+            b']' | b'}' => depth -= 1,
             _ => {}
         }
-        false
-    })
+        index += 1;
+    }
+}
+
+/// Most of a body is base64 in strings, which this skips many bytes at a time.
+fn closing_quote(bytes: &[u8], mut index: usize) -> Option<usize> {
+    loop {
+        index += memchr2(b'"', b'\\', bytes.get(index..)?)?;
+        if bytes[index] == b'"' {
+            return Some(index);
+        }
+        index += 2;
+    }
 }
 
 fn unescape(mut rest: &str) -> Option<Zeroizing<String>> {

@@ -1,5 +1,6 @@
 //! Tests the door with a node that gives the answers of a script.
 
+mod allocations;
 mod hostile;
 mod keys;
 mod uses;
@@ -37,6 +38,7 @@ impl Ask for Node {
 
     fn door(&self) -> Door {
         Door::new(
+            Box::new(self.clone()),
             Box::new(self.clone()),
             Box::new(self.clone()),
             Box::new(NoTokens),

@@ -24,7 +24,7 @@ batch_calls! {
     batch_re_encrypt(BatchReEncryptRequest) -> BatchReEncryptResponse, batch_re_encrypt_response: re_encrypt_items;
 }
 
-fn plaintext<'a>(
+pub(super) fn plaintext<'a>(
     caller: &Caller,
     bytes: &'a [u8],
     aad: &'a [u8],
@@ -63,9 +63,18 @@ fn first_uses<'a>(
         .collect()
 }
 
-fn message<'a>(blob: &'a [u8], aad: &'a [u8]) -> Result<Message<'a>, ServiceError> {
+pub(super) fn message<'a>(blob: &'a [u8], aad: &'a [u8]) -> Result<Message<'a>, ServiceError> {
     check_size("aad", aad)?;
     Ok(Message { blob, aad })
+}
+
+pub(super) fn foreign_message<'a>(
+    blob: &'a [u8],
+    aad: &'a [u8],
+) -> Result<Message<'a>, ServiceError> {
+    let message = message(blob, aad)?;
+    check_bytes("ciphertext", blob, LONG_INPUT_BYTES_MAX + OVERHEAD_BYTES)?;
+    Ok(message)
 }
 
 pub(super) fn check_vault_context(context: &[u8], is_alone: bool) -> Result<(), ServiceError> {
@@ -87,10 +96,9 @@ fn encrypted(ciphertext: Vec<u8>, chosen: &Chosen) -> wire::EncryptResponse {
     }
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "the plaintext is wiped here")]
 fn decrypted(plaintext: SecretBytes, chosen: &Chosen) -> wire::DecryptResponse {
     wire::DecryptResponse {
-        plaintext: plaintext.expose().to_vec(),
+        plaintext: take(&mut *plaintext.into_exposed()),
         key: chosen.name.as_str().to_owned(),
         key_id: chosen.id.as_bytes().to_vec(),
         version: chosen.number.0,
@@ -223,12 +231,7 @@ impl CryptoApi {
         let items = read_items(
             groups,
             |it| &it.items,
-            |group, it| {
-                check_size("aad", &it.aad)?;
-                let (blob, aad) = (&*it.ciphertext, &*it.aad);
-                check_bytes("ciphertext", blob, LONG_INPUT_BYTES_MAX + OVERHEAD_BYTES)?;
-                Ok((group, Message { blob, aad }))
-            },
+            |group, it| Ok((group, foreign_message(&it.ciphertext, &it.aad)?)),
         );
         let decrypt = |group: usize, items| DecryptForeign {
             key: &terms[group].0,

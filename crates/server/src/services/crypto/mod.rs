@@ -8,6 +8,7 @@ mod messages;
 mod private_keys;
 mod session;
 mod signatures;
+mod transit;
 
 use super::convert;
 use crate::admission::Admitted;
@@ -39,8 +40,7 @@ macro_rules! calls {
                 &self,
                 request: Request<wire::$Request>,
             ) -> Result<Response<wire::$Response>, Status> {
-                let is_announced = request.extensions().get().is_none_or(Attempt::note_call);
-                debug_assert!(is_announced, "a door must announce a use before it reads the key");
+                note_call(&request);
                 let caller = self.0.admit(&request)?;
                 Ok(Response::new(self.$call(&caller, request.into_inner()).await?))
             })+
@@ -95,6 +95,14 @@ impl CryptoApi {
             version: convert::version(version),
         })
     }
+}
+
+fn note_call<T>(request: &Request<T>) {
+    let is_announced = request.extensions().get().is_none_or(Attempt::note_call);
+    debug_assert!(
+        is_announced,
+        "a door must announce a use before it reads the key"
+    );
 }
 
 fn check_size(field: &'static str, bytes: &[u8]) -> Result<(), ServiceError> {
