@@ -475,6 +475,14 @@ impl Access {
         book.changed = revision.unwrap_or(book.changed);
     }
 
+    /// At the end of a restore. The record of a takeover has no revision, and a region takes revision 0 for rules that it already has.
+    pub(crate) fn give_missing_revisions(&mut self, now: Revision) {
+        let books = self.keyrings.values_mut().chain([&mut self.above]);
+        for book in books.filter(|book| book.changed == Revision(0)) {
+            book.changed = now;
+        }
+    }
+
     fn timed<'a>(
         &'a self,
         principal: &PrincipalName,

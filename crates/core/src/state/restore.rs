@@ -79,6 +79,7 @@ impl State {
         (self.protection.requests).remove_if(&mut self.shared.rows, |_, _| true);
         self.logins.end_all(&mut self.shared, self.time);
         self.clouds.end_orders(entry.revision);
+        self.access.give_missing_revisions(entry.revision);
         self.resume_split(restoration, entry);
         self.regions.break_links(&mut self.shared, entry.revision);
         self.put_proposal(None);

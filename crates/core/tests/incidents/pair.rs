@@ -8,6 +8,7 @@ use conclave_core::refusal::PairRefusal;
 use conclave_core::regions::{
     Contact, LinkEvent, Offer, PairEvent, PairWish, Proof, RegionStep, Update, Vote,
 };
+use conclave_core::rules::Scope;
 use conclave_core::{Body, ClusterId, Refusal, RegionName, Revision, Transition};
 
 /// The first home, and its region.
@@ -291,6 +292,16 @@ fn a_restore_without_the_later_records_is_fenced_by_the_next_announcement() {
     assert_eq!(sites.homes(), [true, true]);
     sites.announce(EU);
     assert_eq!(sites.homes(), [false, true]);
+}
+
+/// A region asks for the rules only if their revision differs from that of its copy, and a new copy has revision 0.
+#[test]
+fn the_rules_of_a_restored_takeover_have_a_revision() {
+    let mut sites = Sites::paired();
+    let mut restored = sites.0[EU].backup();
+    sites.take_over(EU);
+    restored.restore(&mut sites.0[EU], None);
+    assert!(restored.state.access().revision(&Scope::All) > Revision(0));
 }
 
 #[test]
