@@ -49,7 +49,7 @@ impl LinkApi {
         context.commit_news(&replica, reachable).await?;
         let (counter_claim, is_in_pair) = replica.with_state(|state| {
             (
-                counter_claim(context, state),
+                counter_claim(context, state, known),
                 state.regions().partner().is_some(),
             )
         });
@@ -59,7 +59,10 @@ impl LinkApi {
             .filter(|_| counter_claim.is_none() || !is_in_pair)
         {
             let proposed = proposed(context, &replica, theirs, heard.approved)?;
-            context.commit_news(&replica, proposed).await?;
+            let committed = context.commit_news(&replica, proposed).await;
+            if counter_claim.is_none() {
+                committed?;
+            }
         }
         Ok(replica.with_state(|state| {
             // The pair may have formed just now, with the caller's new keys.
@@ -130,7 +133,14 @@ impl LinkApi {
     }
 }
 
-fn counter_claim(context: &NodeContext, state: &State) -> Option<CounterClaim> {
+/// Only for the site from which this one has taken the keyrings.
+fn counter_claim(
+    context: &NodeContext,
+    state: &State,
+    caller: Fingerprint,
+) -> Option<CounterClaim> {
+    let (_, caller) = state.regions().announcer(caller)?;
+    (state.regions().home()?.cluster == caller.region).then_some(())?;
     let claim = state.announcement()?.claim;
     let claim = claim.filter(|it| it.has_taken_over && state.is_home_that_merges())?;
     let (offer, _) = context.offer(state, &*context.unsealed().ok()?).ok()?;
