@@ -119,8 +119,12 @@ impl Keys {
         theirs: &DataKey,
     ) -> bool {
         let key = self.by_id(ours.key).filter(|_| shared.has(Feature::Merges));
-        let opens = |it: &DataKey| Some(key?.versions.get(it.version)?.state.processes());
-        opens(ours) == Some(false) && opens(theirs) != Some(false)
+        let state = |data_key: &DataKey| Some(key?.versions.get(data_key.version)?.state);
+        match (state(ours), state(theirs)) {
+            (Some(KeyState::Destroyed), there) => there != Some(KeyState::Destroyed),
+            (Some(here), there) => !here.processes() && there.is_none_or(KeyState::processes),
+            (None, _) => false,
+        }
     }
 }
 

@@ -186,12 +186,19 @@ impl Keys {
 }
 
 impl DataKey {
-    pub(crate) fn facts(&self, shared: &Shared, id: DataKeyId, now: TimeMs) -> DataKeyFacts {
-        let life = self.life();
+    /// `key` wraps this data key.
+    pub(crate) fn facts(
+        &self,
+        shared: &Shared,
+        (id, key): (DataKeyId, &Key),
+        now: TimeMs,
+    ) -> DataKeyFacts {
+        let (life, version) = (self.life(), key.versions.get(self.version));
         DataKeyFacts {
             id,
             key: self.key,
             version: self.version,
+            is_destroyed: version.is_some_and(|version| version.state == KeyState::Destroyed),
             created_at: self.created_at,
             state: life.map(|it| it.state(now)),
             deactivate_at: life.and_then(|it| it.deactivate_at),

@@ -12,7 +12,10 @@ pub(crate) fn merge_data_key(ours: &DataKeyFacts, theirs: &DataKeyFacts) -> Vec<
         let words = format!("the returning site has {words}. Home does the same");
         Difference::new(&subject, &words, None, effect)
     };
-    let mut found = Vec::new();
+    let mut found = Vec::from_iter(
+        destroyed_wrapper(ours, theirs)
+            .map(|words| Difference::new(&subject, &words, None, Effect::Listed)),
+    );
     let Some((here, there)) = ours.state.zip(theirs.state) else {
         return found;
     };
@@ -36,4 +39,18 @@ pub(crate) fn merge_data_key(ours: &DataKeyFacts, theirs: &DataKeyFacts) -> Vec<
         found.push(Difference::new(&subject, words, None, Effect::Listed));
     }
     found
+}
+
+/// A site may have re-wrapped the data key, so the line of a destroyed version does not say what becomes of it.
+fn destroyed_wrapper(ours: &DataKeyFacts, theirs: &DataKeyFacts) -> Option<String> {
+    let (here, there) = (ours.version, theirs.version);
+    match (ours.is_destroyed, theirs.is_destroyed) {
+        (true, false) if here != there => Some(format!(
+            "home has destroyed its version {here}. The returning site has it under version {there}, and hands that back"
+        )),
+        (false, true) if here != there => Some(format!(
+            "the returning site has destroyed its version {there}. Home has it under version {here}, and keeps it"
+        )),
+        _ => None,
+    }
 }

@@ -35,6 +35,8 @@ pub struct DataKeyFacts {
     pub id: DataKeyId,
     pub key: KeyId,
     pub version: VersionNumber,
+    /// Whether the site has destroyed this version.
+    pub is_destroyed: bool,
     pub created_at: TimeMs,
     /// `None` for a data key without a life.
     pub state: Option<KeyState>,

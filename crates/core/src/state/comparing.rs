@@ -164,7 +164,7 @@ impl State {
                 last = Some((key.info.name.clone(), None));
             }
             for (id, data_key) in self.keys.data_keys_of(key.info.id, after) {
-                let facts = data_key.facts(&self.shared, id, self.time);
+                let facts = data_key.facts(&self.shared, (id, key), self.time);
                 if !fits(codec::encoded_bytes(&facts)) {
                     return (States::Keys(keys, data_keys), last);
                 }

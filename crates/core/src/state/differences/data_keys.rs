@@ -24,7 +24,10 @@ impl Comparison<'_> {
                 return Vec::new();
             }
             (Some(ours), _) if is_current => {
-                return merge_data_key(&ours.facts(shared, id, self.state.time), theirs);
+                let Some(wrapper) = keys.by_id(ours.key) else {
+                    return Vec::new();
+                };
+                return merge_data_key(&ours.facts(shared, (id, wrapper), self.state.time), theirs);
             }
             (None, _) if is_deleted && theirs.is_recovered && is_current => (
                 "the custodians of the returning site have recovered it. It comes back".to_owned(),
