@@ -97,6 +97,8 @@ def make_client(python: str, work: Path, out: Path, version: str) -> None:
     for part in CLIENT, "proto":
         shutil.copytree(ROOT / part, work / part, ignore=shutil.ignore_patterns("__pycache__"))
     shutil.copyfile(ROOT / "LICENSE", work / CLIENT / "LICENSE")
+    # The README becomes the description, where a relative link leads nowhere.
+    (work / CLIENT / "README.md").write_text(manual.relink(ROOT / CLIENT / "README.md", set()), encoding="utf-8")
     project = work / CLIENT / "pyproject.toml"
     project.write_text(re.sub(r"(?m)^version = .*", f'version = "{version}"', project.read_text(encoding="utf-8")), encoding="utf-8")
     run(python, "-m", "build", "--quiet", "--no-isolation", "--outdir", out, work / CLIENT)

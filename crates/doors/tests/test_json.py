@@ -63,7 +63,7 @@ class JsonCase(LoginCase):
         self.trust_an_issuer()
         key = ec.generate_private_key(ec.SECP256R1())
         public = key.public_key().public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
-        answer = self.post("LoginService/Login", {}, json={"token": self.jwt(), "publicKey": b64(public)})
+        answer = self.post("LoginService/Login", {}, json={"token": self.jwt() + "\n", "publicKey": b64(public)})
         self.assertEqual((answer["principal"], answer["lifetime"]), (self.principal, "3600s"))
         return self.write_identity(x509.load_der_x509_certificate(b64decode(answer["certificate"])), key)
 
@@ -93,6 +93,7 @@ class Calls(JsonCase):
 
     def test_wrong_requests(self) -> None:
         canary, many = b64(b"canary"), {"key": self.key, "items": [{}] * 3000}
+        no_version = {"name": self.key, "states": [{"state": "KEY_STATE_DISABLED"}]}
         for call, options, status, reason, words in [
             (ENCRYPT, {"json": {"plain": canary}}, 400, "INVALID_REQUEST", 'unknown field "plain"'),
             (ENCRYPT, {"json": {"plaintext": canary + "!"}}, 400, "INVALID_REQUEST", "plaintext: must be a string in base64"),
@@ -103,6 +104,7 @@ class Calls(JsonCase):
             ("CryptoService/BatchEncrypt", {"data": '{"groups":[' * 9999 + "]}" * 9999}, 400, "INVALID_REQUEST", "nests more than 8"),
             ("CryptoService/BatchEncrypt", {"json": many}, 400, "INVALID_REQUEST", "at most 2048 fields"),
             (ENCRYPT, {"json": {"key": f"{self.keyring}/none"}}, 404, "KEY_NOT_FOUND", "there is no key"),
+            ("KeyService/UpdateKey", {"json": no_version}, 400, "INVALID_REQUEST", "write [0] for the key as a whole"),
             ("CryptoService/Session", {}, 404, "INVALID_REQUEST", "streams need gRPC"),
             (ENCRYPT, {"method": "OPTIONS"}, 405, "INVALID_REQUEST", "POST"),
             (ENCRYPT, {"headers": self.bearer | {"Content-Type": "text/plain"}}, 415, "INVALID_REQUEST", "application/json"),

@@ -2,7 +2,7 @@
 
 use crate::buffer::Buffer;
 use crate::cursor::{Cursor, Text};
-use crate::schema::{Field, Kind, Schema};
+use crate::schema::{Field, Kind, Schema, TIME_SECONDS};
 use base64::Engine as _;
 use base64::alphabet::{STANDARD, URL_SAFE};
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
@@ -44,6 +44,8 @@ pub(crate) fn from_json(
     message: usize,
     body: &[u8],
 ) -> Result<Zeroizing<Vec<u8>>, Invalid> {
+    // Some editors begin a file with this mark, and RFC 8259 lets a reader ignore it.
+    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
     if body.is_empty() {
         return Ok(Zeroizing::default());
     }
@@ -166,8 +168,8 @@ impl<'a> Reader<'a> {
             return self.bytes();
         }
         if kind == Kind::Timestamp {
-            let form = "a time by RFC 3339, such as \"2030-01-31T12:00:00Z\"";
-            let time: Timestamp = self.string(form)?.parse().map_err(|_| must_be(form))?;
+            let form = "a time by RFC 3339 with its zone, before the year 10000 in UTC, such as \"2030-01-31T12:00:00Z\"";
+            let time = parse_time(&self.string(form)?).ok_or_else(|| must_be(form))?;
             self.out.put(time.encode_to_vec());
         } else if kind == Kind::Duration {
             let form = "seconds with an s, such as \"3600s\"";
@@ -204,7 +206,11 @@ impl<'a> Reader<'a> {
         let text = text.unwrap_or_else(|| Text::Plain(self.json.number()));
         let value = text.parse::<i128>().ok().or_else(|| {
             let value: f64 = text.parse().ok()?;
-            (value.fract() == 0.0 && value.abs() < EXACT_MAX).then_some(value as i128)
+            let digits = text.split(['e', 'E']).next()?;
+            let has_underflowed =
+                value == 0.0 && digits.contains(|digit| ('1'..='9').contains(&digit));
+            (value.fract() == 0.0 && value.abs() < EXACT_MAX && !has_underflowed)
+                .then_some(value as i128)
         });
         let value = value.filter(|value| (min..=max).contains(value));
         let value = value.ok_or_else(|| must_be(format!("a whole number from {min} to {max}")))?;
@@ -255,6 +261,14 @@ impl From<JsonError> for Invalid {
     fn from(error: JsonError) -> Self {
         invalid(error)
     }
+}
+
+/// prost also takes a date alone, and takes a time without a zone for UTC. Its sender probably means local time.
+fn parse_time(text: &str) -> Option<Timestamp> {
+    let (_, time_of_day) = text.split_once('T')?;
+    let has_zone = time_of_day.contains(['Z', '+', '-']);
+    let time: Timestamp = text.parse().ok()?;
+    (has_zone && TIME_SECONDS.contains(&time.seconds)).then_some(time)
 }
 
 fn invalid(rule: impl Display) -> Invalid {

@@ -7,10 +7,13 @@ use prost_types::{
     FileDescriptorSet, MessageOptions,
 };
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::LazyLock;
 
 const PACKAGE: &str = "conclave.v1";
 pub(crate) const PATH_PREFIX: &str = "/conclave.v1.";
+/// The years 1 to 9999. Readers of `ProtoJSON` refuse any other time.
+pub(crate) const TIME_SECONDS: RangeInclusive<i64> = -62_135_596_800..=253_402_300_799;
 // The numbers of fields in google/protobuf/descriptor.proto. They form the paths of comments.
 const FILE_MESSAGES: i32 = 4;
 const FILE_ENUMS: i32 = 5;

@@ -138,6 +138,10 @@ fn a_refusal_names_the_field_and_quotes_no_value() {
         (encrypt, " ", "request: must be an object"),
         ("CreateKeyRequest", r#"{"protection": "CANARY"}"#, "protection: must be one of PROTECTION_UNSPECIFIED, "),
         ("CreateKeyRequest", r#"{"activateAt": "CANARY"}"#, "activateAt: must be a time"),
+        ("CreateKeyRequest", r#"{"activateAt": "2030-01-31"}"#, "activateAt: must be a time"),
+        ("CreateKeyRequest", r#"{"activateAt": "2030-01-31T12:00:00"}"#, "activateAt: must be a time"),
+        ("CreateKeyRequest", r#"{"activateAt": "9999-12-31T23:59:59-05:00"}"#, "activateAt: must be a time"),
+        ("UpdateKeyRequest", r#"{"expectedRevision": 1e-400}"#, "expectedRevision: must be a whole number"),
         ("CreateKeyRequest", r#"{"rotationPeriod": "CANARY"}"#, "rotationPeriod: must be seconds"),
         ("ImportKeyRequest", r#"{"key": {}, "versionOf": "CANARY"}"#, "versionOf: give either this or key"),
     ] {
@@ -147,6 +151,21 @@ fn a_refusal_names_the_field_and_quotes_no_value() {
             "{said}"
         );
     }
+}
+
+#[test]
+fn a_time_may_have_an_offset_and_an_answer_stays_before_the_year_10000() {
+    let body = "\u{feff}{\"activateAt\": \"1970-01-01T00:00:00-05:00\"}";
+    let mut message: v1::CreateKeyRequest = read("CreateKeyRequest", body);
+    let time = message.activate_at.as_mut().unwrap();
+    assert_eq!(time.seconds, 5 * 3_600);
+    time.seconds = 1_900_000_000_000;
+    let written = to_json(
+        &SCHEMA,
+        index_of("CreateKeyRequest"),
+        &message.encode_to_vec(),
+    );
+    assert_eq!(*written, br#"{"activateAt":"9999-12-31T23:59:59Z"}"#);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Turns an answer that prost has encoded into `ProtoJSON`. Like the encoding, this leaves out fields that have their default value.
 
 use crate::buffer::Buffer;
-use crate::schema::{Field, Kind, Schema};
+use crate::schema::{Field, Kind, Schema, TIME_SECONDS};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use prost::Message as _;
@@ -105,7 +105,14 @@ impl Writer<'_> {
             Kind::Uint64 | Kind::Fixed64 => self.string(&number.to_string()),
             Kind::String => self.string(str::from_utf8(bytes).expect(OURS)),
             Kind::Bytes => self.base64(bytes),
-            Kind::Timestamp => self.string(&Timestamp::decode(bytes).expect(OURS).to_string()),
+            Kind::Timestamp => {
+                // gRPC takes later times, and one of them would make a whole list unreadable.
+                let mut time = Timestamp::decode(bytes).expect(OURS);
+                time.seconds = time
+                    .seconds
+                    .clamp(*TIME_SECONDS.start(), *TIME_SECONDS.end());
+                self.string(&time.to_string());
+            }
             Kind::Duration => self.string(&Duration::decode(bytes).expect(OURS).to_string()),
             Kind::Enum(index) => {
                 let mut values = self.schema.enums[index].values.iter();

@@ -10,8 +10,10 @@ use crate::limits::{JSON_NAMES_BYTES, LOGIN_BYTES_MAX};
 use bytes::Bytes;
 use conclave_door_json::{Callers, Exchange, refusal};
 use conclave_door_kit::{Answer, Proof, Visit, WebDoor};
+use conclave_proto::v1::UpdateKeyRequest;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
+use prost::Message as _;
 use std::sync::Arc;
 use std::time::SystemTime;
 use tonic::{Request, Status};
@@ -85,6 +87,7 @@ impl JsonDoor {
             self.context.check_service(party, head.uri.path())?;
             let bytes = decoded_bytes(method_of(&head), &message)?;
             _memory = Some(self.context.memory(party.principal(), bytes)?);
+            check_goals(method_of(&head), &message)?;
             head.extensions.insert(party.clone());
         }
         let (path, metadata) = (head.uri.path(), exchange.metadata(&head.headers));
@@ -94,6 +97,19 @@ impl JsonDoor {
         call.ok_or_else(|| Status::unimplemented("this node does not serve the call"))?
             .await
     }
+}
+
+/// A state for no version changes nothing, but looks like a success. gRPC must go on taking it, because released programs compute such
+/// lists.
+fn check_goals(method: &str, message: &[u8]) -> Result<(), ServiceError> {
+    if method == "UpdateKey"
+        && let Ok(request) = UpdateKeyRequest::decode(message)
+        && request.states.iter().any(|goal| goal.versions.is_empty())
+    {
+        let rule = "each state needs `versions`: write [0] for the key as a whole";
+        return Err(ServiceError::invalid("states", rule));
+    }
+    Ok(())
 }
 
 fn method_of(head: &Parts) -> &str {

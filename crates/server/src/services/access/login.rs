@@ -61,7 +61,7 @@ impl LoginService for LoginApi {
             RemoteIdentity::Stranger(chain) if token.is_empty() => Proof::Chain(chain),
             RemoteIdentity::Stranger(_)
             | RemoteIdentity::Principal(_)
-            | RemoteIdentity::Node(_) => Proof::Token(&token),
+            | RemoteIdentity::Node(_) => Proof::Token(token.trim_ascii()),
         };
         let rule = "must be a key of P-256, P-384 or Ed25519, as SubjectPublicKeyInfo in DER";
         let applicant = Applicant::new(&request.get_ref().public_key);
