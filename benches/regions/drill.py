@@ -228,10 +228,10 @@ def _pair(site: Site) -> dict[str, Any]:
     return site("region status").get("pair") or {}
 
 
-def _fingerprint(site: Site) -> str | None:
-    """Custodians can approve when their site has the other site's answer."""
+def _fingerprint(site: Site) -> str:
+    """Empty until the site has the other site's answer. Only then can custodians approve."""
     pair = _pair(site)
-    return pair["fingerprint"] if pair.get("decision") else None
+    return pair["fingerprint"] if pair.get("decision") else ""
 
 
 def _profile(site: Site) -> str:
