@@ -113,4 +113,5 @@ class Repositories(Watching):
             until(lambda: has_only_local_backups(cli))
             for _ in range(3):
                 self.register(cli, "demo/first")
-                self.assertTrue(has_only_local_backups(cli), cli("status")["findings"])
+                findings = cli("status")["findings"]
+                self.assertEqual([it.split(",")[0] for it in findings], ["all backups are on the machines of the nodes"], findings)
