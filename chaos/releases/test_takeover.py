@@ -55,7 +55,7 @@ class Takeover(unittest.TestCase):
         self.old.start(OLD)
         # These wait for the standby in vain.
         for line in *(f"key rotate {key}" for key in KEYS), "access add 'deny app encrypt on demo'":
-            self.old.cli.attempt(line, timeout="1s")
+            self.old.cli.attempt(f"{line} --timeout 1s")
         self.old.stop()
         self.new.start(OLD)
         self.new.vote("region take-over")
@@ -65,7 +65,7 @@ class Takeover(unittest.TestCase):
 
     def fence(self):
         self.old.start(OLD)
-        until(lambda: self.old.status("home")["has_fenced"], "the old home is fenced")
+        until(lambda: self.old.status("home").get("has_fenced"), "the old home is fenced")
 
     def propose(self):
         self.new.cli(f"region pair --web {self.new.cli.address('WEB')}")
@@ -74,7 +74,8 @@ class Takeover(unittest.TestCase):
     def upgrade_and_merge(self):
         for site in self.new, self.old:
             site.start(PROGRAMS)
-            site.cli("cluster level --raise")
+            # An old home refuses this until it has heard of the takeover.
+            until(lambda cli=site.cli: cli.attempt("cluster level --raise").returncode == 0, "the level rises")
         for site in self.sites:
             until(lambda site=site: site.await_proposal()["is_merge"], "the proposal is one of a merge")
         for site in self.sites:
