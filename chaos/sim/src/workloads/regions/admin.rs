@@ -31,7 +31,8 @@ impl<'a> Admin<'a> {
 
     /// Repeats a call with one request id until it succeeds, and returns the site that has answered.
     ///
-    /// A new home knows no request id of the old one. So in a pair, the call also ends with `None` if it is refused for the reason `is_so`.
+    /// Below level 5, a new home knows no request id of the old one. So in a pair, the call also ends with `None` if it is refused
+    /// for the reason `is_so`.
     pub(super) async fn change<T>(
         &self,
         is_so: Option<&str>,

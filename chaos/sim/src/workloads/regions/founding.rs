@@ -48,12 +48,16 @@ pub(super) async fn share(
     site: usize,
     (keyring, lease): (&str, Duration),
 ) {
-    let shared = admin.change(None, async |admin, request_id| {
+    let shared = admin.change(None, async |admin, mut request_id| {
         let site = if site == STANDBY {
             world.standby()
         } else {
             site
         };
+        // After a switchover this is another request, and the new home knows the id of the first.
+        if site == HOME {
+            request_id.reverse();
+        }
         let request = v1::ShareKeyringRequest {
             request_id,
             region: world.sites[site].name.to_owned(),
