@@ -178,6 +178,7 @@ impl Keys {
     )]
     pub(crate) fn prepare_repetition(
         &mut self,
+        shared: &mut Shared,
         restoration: &mut Restoration,
         record: &AuditRecord,
         operation: Op,
@@ -185,6 +186,9 @@ impl Keys {
         match operation {
             // The old policy could deactivate a version.
             Op::SetRewrapPolicy => {
+                if let Ok(name) = KeyName::new(&record.key) {
+                    self.note_base(shared, &name);
+                }
                 if let Some(key) = self.by_name.get_mut(record.key.as_str()) {
                     key.info.rewrap.deactivate_old = false;
                     let id = key.info.id;

@@ -28,7 +28,7 @@ impl Regions {
     pub(crate) fn last_epoch(&self) -> u64 {
         let links = self.links.values().map(|it| it.later.epoch);
         let own = self.home.as_ref().map(|it| it.later.epoch);
-        let pair = self.partner().map(|it| it.epoch);
+        let pair = self.home().and_then(|it| Some(it.last_partner()?.epoch));
         links.chain(own).chain(pair).max().unwrap_or(0)
     }
 

@@ -4,7 +4,7 @@ use super::claim::SignedClaim;
 use super::credential_keys::CredentialKeys;
 use super::link::ShareTerms;
 use super::messages::{OtherSite, Position, Request, RequestFields};
-use super::offer::{Contact, Offer};
+use super::offer::Contact;
 use super::pair::Partner;
 use super::votes::Votes;
 use crate::codec::{self, Later};
@@ -87,8 +87,8 @@ pub struct MergeFields {
     pub signed_claim: Option<Box<SignedClaim>>,
     /// Of the shares that this site had before it took its keyrings back.
     pub(crate) terms: BTreeMap<KeyringName, ShareTerms>,
-    /// The other site of a pair that new secrets have ended. It is still answered, so that it learns of a takeover here.
-    pub(crate) former: Option<Box<(RegionName, Offer)>>,
+    /// The other site of a pair that new secrets have ended. The takeovers of both sites still count, in the order of their epochs.
+    pub(crate) former: Option<Box<Partner>>,
     later: Later<()>,
 }
 
@@ -250,9 +250,19 @@ impl Home {
     pub(crate) fn note_takeover(&mut self, now: Revision, keyrings: BTreeSet<KeyringName>) {
         (self.later.taken, self.later.home_since) = (keyrings, now);
         self.merging_mut().signed_claim = None;
-        if let Some(partner) = &mut self.later.partner {
+        if let Some(partner) = self.last_partner_mut() {
             (partner.epoch, partner.handover) = (partner.epoch.saturating_add(1), None);
         }
+    }
+
+    /// The other site of the pair, also if new secrets have ended the pair.
+    pub(crate) fn last_partner(&self) -> Option<&Partner> {
+        (self.later.partner.as_deref()).or(self.merging().former.as_deref())
+    }
+
+    pub(crate) fn last_partner_mut(&mut self) -> Option<&mut Partner> {
+        let HomeFields { partner, later, .. } = &mut *self.later;
+        partner.as_deref_mut().or(later.former.as_deref_mut())
     }
 
     pub fn trust(&self) -> &Trust {

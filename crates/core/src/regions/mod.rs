@@ -123,7 +123,8 @@ impl Regions {
 
     /// The link under which [`Self::announcer`] knows this cluster. A restore or new secrets give the cluster another one.
     pub fn link_of(&self, cluster: ClusterId) -> Option<Fingerprint> {
-        let partner = self.partner().map(|it| &it.proof.offer);
+        let partner = self.home().and_then(Home::last_partner);
+        let partner = partner.map(|it| &it.proof.offer);
         let by = self.fence.iter().flat_map(|it| &it.by).map(|(_, it)| it);
         let offers = partner
             .into_iter()
@@ -138,12 +139,17 @@ impl Regions {
         let counts = |it: &Link| !matches!(it.state, LinkState::Proposed(_) | LinkState::Removed);
         let link = self.link(id).filter(|(_, it)| counts(it));
         let by = self.fence.as_ref().and_then(|it| it.by.as_ref());
-        let former = self.home().and_then(|it| it.merging().former.as_deref());
-        let mut others = by.into_iter().chain(former);
-        let by = others.find(|(_, it)| it.fingerprint() == id);
+        let by = by.filter(|(_, it)| it.fingerprint() == id);
+        let partner = self.partner_with(id).or(self.former_with(id));
         (link.map(|(name, it)| (name, &it.offer)))
-            .or(self.partner_with(id).map(|it| (&it.name, &it.proof.offer)))
+            .or(partner.map(|it| (&it.name, &it.proof.offer)))
             .or(by.map(|(name, offer)| (name, offer)))
+    }
+
+    /// The other site of a pair that new secrets have ended, if it has this link.
+    pub(crate) fn former_with(&self, id: Fingerprint) -> Option<&Partner> {
+        let former = self.home()?.merging().former.as_deref();
+        former.filter(|it| it.proof.offer.fingerprint() == id)
     }
 
     /// The other site of the pair, if it has this link.

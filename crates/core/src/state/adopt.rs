@@ -31,7 +31,7 @@ pub struct Adopted {
 
 impl State {
     /// Continues the audit log with a leaf of the other format. All leaves come before [`State::adopt`].
-    pub fn adopt_leaf(&mut self, leaf: Vec<u8>) -> AuditSequence {
+    pub fn adopt_leaf(&mut self, leaf: &[u8]) -> AuditSequence {
         self.shared.audit.append_leaf(&mut self.shared.rows, leaf)
     }
 

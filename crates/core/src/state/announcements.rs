@@ -25,7 +25,7 @@ impl State {
         let claim = Claim {
             keyrings: taken.chain(shared.into_iter().flatten()).collect(),
             since: home.later.home_since,
-            epoch: partner.map(|it| it.epoch),
+            epoch: home.last_partner().map(|it| it.epoch),
             has_taken_over: !home.later.taken.is_empty(),
         };
         let claims = !claim.keyrings.is_empty() && self.regions.fence().is_none();

@@ -9,7 +9,7 @@ use crate::level::Feature;
 use crate::names::{KeyringName, PrincipalName};
 use crate::refusal::Refusal;
 use crate::regions::{
-    Ballot, Claim, CounterClaim, Decision, Fence, LinkState, Proof, Share, ShareTerms,
+    Ballot, Claim, CounterClaim, Decision, Fence, LinkState, Partner, Proof, Share, ShareTerms,
 };
 use conclave_record::{AuditOperation as Op, AuditRecord};
 use std::collections::BTreeSet;
@@ -22,7 +22,12 @@ impl State {
         let stops_more = || !self.claimed(id, claim).iter().all(is_fenced);
         let Some(partner) = self.regions.partner_with(id) else {
             let link = self.regions.link(id);
-            return link.is_some_and(|(_, it)| it.state != LinkState::TakenOver) || stops_more();
+            let former = self.regions.former_with(id);
+            let is_outdated = former.zip(claim.epoch).is_some_and(|(former, epoch)| {
+                epoch < former.epoch || (epoch == former.epoch && self.wins_tie(former))
+            });
+            return !is_outdated
+                && (link.is_some_and(|(_, it)| it.state != LinkState::TakenOver) || stops_more());
         };
         let is_new = match (claim.epoch, self.followed()) {
             (Some(epoch), _) if epoch != partner.epoch => epoch > partner.epoch,
@@ -32,18 +37,18 @@ impl State {
             }
             (Some(_), Err(_)) if !self.has(Feature::Merges) => false,
             (Some(_), Err(_)) if fence.is_some() => stops_more() || !self.yields_to(id),
-            // Restores can lead both sites to one epoch.
-            (Some(_), Err(_)) => {
-                let has_taken = self
-                    .regions
-                    .home()
-                    .is_some_and(|it| !it.later.taken.is_empty());
-                claim.has_taken_over
-                    && (!has_taken || Some(partner.proof.offer.region) > self.cluster)
-            }
+            (Some(_), Err(_)) => claim.has_taken_over && !self.wins_tie(partner),
             (None, Err(_)) => stops_more(),
         };
         is_new && claim.since > partner.proposed
+    }
+
+    /// Restores can lead both sites to one epoch.
+    fn wins_tie(&self, other: &Partner) -> bool {
+        let home = self.regions.home();
+        self.regions.fence().is_none()
+            && home.is_some_and(|it| !it.later.taken.is_empty())
+            && Some(other.proof.offer.region) <= self.cluster
     }
 
     pub(super) fn hear_claim(&mut self, entry: Entry, id: Fingerprint, claim: &Claim) {
@@ -67,6 +72,13 @@ impl State {
             if is_standby {
                 return;
             }
+        }
+        let home = self.regions.former_with(id).and(self.regions.home());
+        if let Some(mut home) = home.cloned() {
+            if let Some(former) = home.last_partner_mut() {
+                former.epoch = former.epoch.max(claim.epoch.unwrap_or(0));
+            }
+            self.put_home(home);
         }
         if self.has(Feature::Merges) && self.pair_proposal().is_some_and(|it| it.is_own) {
             self.put_proposal(None);
@@ -194,10 +206,12 @@ impl State {
     /// A region can stop only the keyrings that it has got. A restore ends all shares, but the region has not heard of that.
     fn claimed(&self, id: Fingerprint, claim: &Claim) -> BTreeSet<KeyringName> {
         let link = self.regions.link(id).map(|(_, it)| it);
+        let home = self.regions.former_with(id).and(self.regions.home());
         let has_got = |keyring: &&KeyringName| {
             let share = link.and_then(|it| it.shares.get(*keyring));
             let is_restored = link.is_some_and(|it| it.state == LinkState::Broken);
             self.regions.partner_with(id).is_some()
+                || home.is_some_and(|it| it.later.taken.contains(*keyring))
                 || share.is_some_and(|it| it.is_open() || is_restored)
         };
         claim.keyrings.iter().filter(has_got).cloned().collect()

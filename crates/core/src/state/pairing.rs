@@ -249,9 +249,18 @@ impl State {
         }
     }
 
+    /// The claims of the other site of a pair that new secrets have ended count no longer.
+    pub(super) fn forget_former_partner(&mut self) {
+        if let Some(mut home) = self.regions.home().cloned()
+            && home.merging_mut().former.take().is_some()
+        {
+            self.put_home(home);
+        }
+    }
+
     pub(super) fn end_pair_for_new_secrets(&mut self) {
         let partner = self.regions.partner().filter(|_| self.has(Feature::Merges));
-        let former = partner.map(|it| (it.name.clone(), it.proof.offer.clone()));
+        let former = partner.cloned();
         self.end_pair();
         if let (Some(former), Some(mut home)) = (former, self.regions.home().cloned()) {
             home.merging_mut().former = Some(former.into());

@@ -175,6 +175,7 @@ impl State {
         if votes.add(&mut ballot, &decision, &mut Signatures::new())? {
             let kept = self.split().filter(|it| it.basis == Basis::Copy).cloned();
             self.record_end(entry, format!("the custodians have given up {sites}"));
+            self.forget_former_partner();
             match kept {
                 Some(mut split) => {
                     split.awaited.clear();

@@ -373,6 +373,24 @@ async fn an_edit_of_a_rule_does_not_outlive_its_removal_in_the_other_site() {
     assert_reason(eu.encrypt("ann", KEY, b"x").await, "PERMISSION_DENIED");
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_last_takeover_wins_although_new_secrets_have_ended_the_pair() {
+    let (mut main, mut eu) = paired_sites().await;
+    lose_standby(&main, &mut eu).await;
+    main.replace_secrets(Some(0)).await;
+    main.take_new_shares().await;
+    lose_home(&mut main, &mut eu).await;
+    main.run_unsealed().await;
+    await_fence(&main).await;
+    for (taker, other) in [(&main, &eu), (&eu, &main)] {
+        decide_to_take_over(taker).await;
+        await_fence(other).await;
+        // The other site repeats its earlier claim meanwhile.
+        sleep(Duration::from_secs(3)).await;
+        taker.rotate(KEY).await;
+    }
+}
+
 /// The other site knows none of the keys with which this one could announce it.
 #[tokio::test(start_paused = true)]
 async fn a_takeover_after_new_secrets_is_heard_in_an_answer() {
