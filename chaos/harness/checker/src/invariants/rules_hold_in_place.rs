@@ -13,7 +13,7 @@ pub(super) const INVARIANT: Invariant = Invariant {
 
 fn check(evidence: &Evidence) -> Vec<String> {
     let mut model = Model::new(&evidence.admins);
-    model.know_refused_batches(&evidence.leaves);
+    model.know_refused_batches(&evidence.leaves, &evidence.history);
     let follow = |leaf| model.follow(leaf, &evidence.history).err();
     evidence.leaves.iter().filter_map(follow).collect()
 }

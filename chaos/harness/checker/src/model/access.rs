@@ -4,6 +4,7 @@ use super::{Model, Reason};
 use crate::answers::context_of;
 use crate::calls::plain::PlainUse;
 use crate::evidence::Leaf;
+use crate::history::{Asked, History};
 use crate::rules::Question;
 use conclave_core::AuditRecord;
 use std::collections::{BTreeMap, BTreeSet};
@@ -88,7 +89,7 @@ impl Model {
     }
 
     /// Tells the model which uses a quota has refused. Those of one request are one batch, which is refused as a whole.
-    pub fn know_refused_batches(&mut self, leaves: &[Leaf]) {
+    pub fn know_refused_batches(&mut self, leaves: &[Leaf], history: &History) {
         let records = leaves.iter().filter(|it| it.is_use()).map(|it| &it.record);
         for record in
             records.filter(|it| it.reason == "QUOTA_EXCEEDED" && !it.request_id.is_empty())
@@ -98,6 +99,27 @@ impl Model {
                 .entry(call)
                 .or_default()
                 .push(record.clone());
+        }
+        // The refusal of some messages can be in the shared record of another call.
+        for call in &history.calls {
+            let Asked::Decrypt { messages } = &call.asked else {
+                continue;
+            };
+            let attempts = (call.request.clone(), 0)..=(call.request.clone(), u32::MAX);
+            for ((request, attempt), batch) in self.refused_batches.range_mut(attempts) {
+                let own = leaves.iter().map(|it| &it.record);
+                let own = own.filter(|it| it.request_id == *request && it.attempt == *attempt);
+                let recorded: BTreeSet<_> = own.map(|it| (&it.key, it.version)).collect();
+                for message in messages.iter().map(|id| &history.messages[id.0]) {
+                    if !recorded.contains(&(&message.key, message.version)) {
+                        batch.push(AuditRecord {
+                            key: message.key.clone(),
+                            count: 1,
+                            ..batch[0].clone()
+                        });
+                    }
+                }
+            }
         }
     }
 

@@ -31,7 +31,12 @@ pub(super) async fn hold(world: &World, cluster: Cluster<'_>) {
 }
 
 pub(super) async fn unseal(world: &World, cluster: &Cluster<'_>) {
-    let is_unsealed = async || cluster.machines.iter().all(Machine::is_unsealed);
+    // After a ceremony that was given up, its node still has that root key for a moment.
+    let is_unsealed = async || {
+        let mut sets = cluster.machines.iter().map(Machine::unsealed_by);
+        let first = sets.next().flatten();
+        first.is_some() && sets.all(|set| set == first)
+    };
     let unsealing = cluster.convene(world, is_unsealed, async |custodian| {
         if custodian.happens_to(1, 2) {
             custodian.unseal(&SendOptions::default(), &[]).await;

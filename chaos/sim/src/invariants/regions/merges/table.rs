@@ -4,6 +4,7 @@
 use super::picture::{State, Subject, Value};
 use super::record::{Change, Intent};
 use super::verdict::Merge;
+use crate::world::regions::other;
 use std::ops::RangeInclusive;
 
 /// `None` means that the subject does not exist.
@@ -75,7 +76,7 @@ impl Merge<'_> {
             (Some(State::Destroyed), Some(_)) => State::Destroyed..=State::Destroyed,
             // The key may come out only scheduled, and its versions then have the states from before its destruction.
             (Some(new), Some(_)) if self.is_part_of_destroyed(subject) => {
-                let last = self.last_acknowledged(subject).unwrap_or(new);
+                let last = self.last_acknowledged(self.older(), subject).unwrap_or(new);
                 self.of_both(subject, [base.unwrap_or(new), new, last])
             }
             (Some(_), Some(State::Destroyed)) => self.erased(subject),
@@ -85,9 +86,9 @@ impl Merge<'_> {
         states.map(|it| Some(Value::State(it))).collect()
     }
 
-    /// The last state that a caller of the older site has seen, although a destruction may hide it now.
-    fn last_acknowledged(&self, subject: &Subject) -> Option<State> {
-        let changes = self.record.changes_of(self.older(), subject);
+    /// The last state that a caller of the site has seen, although a destruction may hide it now.
+    fn last_acknowledged(&self, site: usize, subject: &Subject) -> Option<State> {
+        let changes = self.record.changes_of(site, subject);
         let last = changes.filter_map(Change::state).last();
         last.or(self.record.base.state(subject))
     }
@@ -206,10 +207,13 @@ impl Merge<'_> {
         let is_deleted = |site| self.is_deleted(site, number);
         let sites = [self.new_site(), self.old_site()];
         // Unlike a key, a data key that is DEACTIVATED still opens for everybody.
-        let states = sites.iter().filter_map(|it| it.state(&subject));
-        // A picture lacks the data keys under a destroyed version.
-        let is_hidden = self.new_site().has(&subject) && !self.old_site().has(&subject);
-        let states = states.chain(self.last_acknowledged(&subject).filter(|_| is_hidden));
+        let state_in = |site: usize| {
+            // A picture lacks the data keys under a destroyed version.
+            let is_hidden = self.record.sites[other(site)].has(&subject);
+            let hidden = self.last_acknowledged(site, &subject).filter(|_| is_hidden);
+            self.record.sites[site].state(&subject).or(hidden)
+        };
+        let states = [self.newer, self.older()].into_iter().filter_map(state_in);
         let strictest = states.max_by_key(|it| (*it == State::Compromised, *it));
         if strictest.is_none() || is_deleted(self.newer) || is_deleted(self.older()) {
             return vec![None];
