@@ -8,6 +8,9 @@ pub mod sieve;
 pub mod tokens;
 pub mod transit;
 pub mod uuid;
+mod wiped;
+
+pub use wiped::Wiped;
 
 use conclave_proto::v1::UseReply;
 use conclave_proto::v1::crypto_service_server::CryptoService;
@@ -85,7 +88,7 @@ pub struct Signature {
 /// A request that the node has admitted. There is no `Debug`, because headers and body can be secret.
 pub struct Visit {
     pub head: Parts,
-    pub body: Zeroizing<Vec<u8>>,
+    pub body: Wiped,
     /// For each call that the door makes for this request.
     pub caller: Presented,
     /// `None` unless the proof was a credential or a token.

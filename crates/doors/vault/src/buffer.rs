@@ -2,6 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::GeneralPurpose;
+use conclave_door_kit::Wiped;
 use std::mem::take;
 use zeroize::Zeroizing;
 
@@ -9,8 +10,8 @@ use zeroize::Zeroizing;
 pub(crate) struct Buffer<'b>(&'b mut [u8]);
 
 /// Memory for all base64 in a text of this length.
-pub(crate) fn room_for(text_bytes: usize) -> Zeroizing<Vec<u8>> {
-    Zeroizing::new(vec![0; base64::decoded_len_estimate(text_bytes)])
+pub(crate) fn room_for(text_bytes: usize) -> Wiped {
+    Wiped::from(vec![0; base64::decoded_len_estimate(text_bytes)])
 }
 
 impl<'b> Buffer<'b> {

@@ -225,6 +225,9 @@ pub(crate) fn row<'b>(item: &Item<'b, Input<'b>>) -> Row<'b> {
     }
 }
 
+/// Unlike `&[]`, it has an address in mapped memory. With AVX-512, `memcmp` is many times slower without one, even for no bytes.
+const NOTHING: &[u8] = b" ".split_at(0).0;
+
 /// What a ciphertext is bound to.
 struct Binding<'b> {
     context: &'b [u8],
@@ -238,7 +241,7 @@ impl<'b> Binding<'b> {
         let mut read = |name| {
             params
                 .slice(name, BINDING_BYTES_MAX, buffer)
-                .map(Option::unwrap_or_default)
+                .map(|it| it.unwrap_or(NOTHING))
         };
         Ok(Self {
             context: read("context")?,

@@ -107,7 +107,7 @@ impl<'a> Params<'a> {
         let mut bytes = room_for(text.len());
         let length = decode(name, &text, &mut Buffer::new(&mut bytes))?.len();
         bytes.truncate(length);
-        Ok(Some(bytes))
+        Ok(Some(bytes.into()))
     }
 
     /// Like [`Self::bytes`], into the request's buffer.

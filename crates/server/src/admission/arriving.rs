@@ -6,6 +6,7 @@ use crate::limits::{
     SHORT_BODY_TIME,
 };
 use bytes::Bytes;
+use conclave_door_kit::Wiped;
 use futures::StreamExt as _;
 use futures::stream::once;
 use http::header::{CONNECTION, CONTENT_LENGTH};
@@ -15,9 +16,6 @@ use http_body_util::{BodyExt as _, BodyStream, StreamBody};
 use std::mem::take;
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::body::Body;
-use zeroize::Zeroizing;
-
-pub(super) type Wiped = Zeroizing<Vec<u8>>;
 
 pub(crate) struct Arriving {
     body: Body,
@@ -108,7 +106,7 @@ impl Arriving {
     pub(super) async fn read(&mut self, room: usize) -> Result<Option<Wiped>, ServiceError> {
         if self.bytes.capacity() < room {
             // A vector that grows by itself leaves a copy that nobody wipes.
-            let mut larger = Zeroizing::new(Vec::with_capacity(room));
+            let mut larger = Wiped::from(Vec::with_capacity(room));
             larger.extend_from_slice(&self.bytes);
             self.bytes = larger;
         }

@@ -1,7 +1,7 @@
 //! Admits requests to the doors of the web port (docs/adr/0040). The node verifies the caller's proof, and counts the request
 //! against the same limits as a gRPC call. Only then does the door read the request.
 
-use super::arriving::{Arriving, Wiped};
+use super::arriving::Arriving;
 use super::strangers::Kept;
 use super::unread;
 use crate::callers::{Asker, Party, Portion, Turn, give_way};
@@ -20,7 +20,7 @@ use conclave_core::rules::Scope;
 use conclave_core::{Authentication, CredentialId, Ended, Feature, PrincipalName};
 use conclave_crypto::credential::long_access_key;
 use conclave_door_kit::attempt::Attempt;
-use conclave_door_kit::{Answer, Holder, NodeState, Proof, SignatureOf, Visit, WebDoor};
+use conclave_door_kit::{Answer, Holder, NodeState, Proof, SignatureOf, Visit, WebDoor, Wiped};
 use conclave_env::{Remote, RemoteIdentity};
 use conclave_proto::Presented;
 use http::header::{AUTHORIZATION, EXPECT};
@@ -413,9 +413,9 @@ fn node_state(context: &NodeContext, replica: Option<&conclave_raft::Replica>) -
 }
 
 fn send(answer: Answer, shares: [Option<Portion>; 2]) -> Response<Body> {
-    answer.map(|bytes| {
+    answer.map(|mut bytes| {
         Body::new(Full::new(Bytes::from_owner(Sent {
-            bytes,
+            bytes: std::mem::take(&mut *bytes).into(),
             _shares: shares,
         })))
     })

@@ -80,7 +80,7 @@ impl WebDoor for JsonDoor {
 impl JsonDoor {
     async fn call(&self, exchange: &Exchange, visit: Visit) -> Result<Zeroizing<Vec<u8>>, Status> {
         let (mut head, party) = (visit.head, visit.caller.attached::<Party>());
-        let message = exchange.request(visit.body)?;
+        let message = exchange.request(visit.body.into())?;
         let mut _memory = None;
         // Only a login has no party, and its body is short.
         if let Some(party) = party {
