@@ -236,14 +236,14 @@ impl Replay {
                 self.waiting.add(&row)?;
                 self.personal.insert(sequence, row.value);
             } else if sequence == size {
-                self.append(row.value)?;
+                self.append(&row.value)?;
             }
         }
         Ok(())
     }
 
-    fn append(&mut self, leaf: Vec<u8>) -> Result<(), BackupError> {
-        let record = AuditRecord::decode(leaf.as_slice())
+    fn append(&mut self, leaf: &[u8]) -> Result<(), BackupError> {
+        let record = AuditRecord::decode(leaf)
             .ok()
             .filter(|it| it.sequence == self.size());
         let record = record.ok_or_else(|| {
@@ -257,9 +257,9 @@ impl Replay {
         self.report.without_personal_data +=
             u64::from(personal.is_none() && !record.personal_data_hash.is_empty());
         self.follow_earlier_restore(&record)?;
-        let replayed = self
-            .state
-            .replay(&mut self.restoration, &record, leaf, personal)?;
+        let replayed =
+            self.state
+                .replay(&mut self.restoration, &record, leaf, personal.as_deref())?;
         self.report.note(&record, replayed);
         self.highest = self
             .highest

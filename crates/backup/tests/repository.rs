@@ -111,7 +111,7 @@ impl Cluster {
                 detail: detail.to_owned(),
                 ..AuditRecord::default()
             };
-            self.state.adopt_leaf(record.to_leaf());
+            self.state.adopt_leaf(&record.to_leaf());
         }
         self.log.extend(
             self.state
@@ -602,7 +602,7 @@ fn three_backups(location: &str) -> (Cluster, [String; 3]) {
         detail: "ACTIVE -> DEACTIVATED".to_owned(),
         ..AuditRecord::default()
     };
-    cluster.state.adopt_leaf(mistake.to_leaf());
+    cluster.state.adopt_leaf(&mistake.to_leaf());
     let [second, third] = [10, 15].map(|size| {
         cluster.grow(size, "a");
         cluster.store(&repository, 0).unwrap().place

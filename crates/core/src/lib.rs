@@ -88,11 +88,11 @@ pub use period::{
     WaitingPeriodError,
 };
 pub use refusal::{DataKeyRefusal, LoanRefusal, Missing, Refusal, UseRefusal};
-pub use rows::{CorruptRow, RowChange, RowsDigest, Table, TakeRow};
+pub use rows::{CorruptRow, RowChange, Rows as Changes, RowsDigest, Table, TakeRow};
 pub use rules::{
     Actor, Authentication, Call, Ended, Forbidden, Permission, Rule, Scope, Standing, Target,
 };
-pub use state::{Adopted, Clocks, Demand, Excess, Impact, State};
+pub use state::{Adopted, Clocks, Demand, Excess, Impact, Prepared, State};
 pub use uses::{
     BatchId, Denial, Operation, UseBatch, UseFields, UsePermit, UseRecord, UsedKey, Verdict,
 };

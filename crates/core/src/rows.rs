@@ -1,5 +1,6 @@
 //! The tables in which the state is stored. Each subject writes and reads its own rows with these types.
 
+use crate::audit::{EncodedRun, RunItem};
 use crate::codec::{self, Later};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -102,7 +103,14 @@ pub struct RowChange {
 
 /// The rows that have changed since the state machine last took them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Rows(Vec<RowChange>);
+pub struct Rows {
+    /// The new rows of [`Table::Audit`].
+    pub leaves: EncodedRun,
+    /// The new rows of [`Table::PersonalData`].
+    pub personal_data: EncodedRun,
+    /// These come last, because they may forget the personal data.
+    pub others: Vec<RowChange>,
+}
 
 impl Rows {
     pub(crate) fn save<T: Serialize>(&mut self, table: Table, key: impl Into<Vec<u8>>, value: &T) {
@@ -111,29 +119,40 @@ impl Rows {
 
     pub(crate) fn save_bytes(&mut self, table: Table, key: impl Into<Vec<u8>>, value: Vec<u8>) {
         let (key, value) = (key.into(), Some(value));
-        self.0.push(RowChange { table, key, value });
+        self.others.push(RowChange { table, key, value });
     }
 
     pub(crate) fn remove(&mut self, table: Table, key: impl Into<Vec<u8>>) {
         let (key, value) = (key.into(), None);
-        self.0.push(RowChange { table, key, value });
+        self.others.push(RowChange { table, key, value });
     }
 
     pub(crate) fn append(&mut self, other: Self) {
-        self.0.extend(other.0);
+        self.leaves.append(other.leaves);
+        self.personal_data.append(other.personal_data);
+        self.others.extend(other.others);
     }
 
+    /// Without the new records of the audit log.
     pub(crate) fn len(&self) -> usize {
-        self.0.len()
+        self.others.len()
     }
 
     /// The changes after the first `count`.
     pub(crate) fn after(&self, count: usize) -> &[RowChange] {
-        self.0.get(count..).unwrap_or_default()
+        self.others.get(count..).unwrap_or_default()
     }
 
-    pub(crate) fn take(&mut self) -> Vec<RowChange> {
-        std::mem::take(&mut self.0)
+    /// With a change for each record.
+    pub(crate) fn into_changes(self) -> Vec<RowChange> {
+        let row = |table, item: RunItem<'_>| RowChange {
+            table,
+            key: item.record.0.to_be_bytes().to_vec(),
+            value: Some(item.value.to_vec()),
+        };
+        let leaves = self.leaves.items().map(|it| row(Table::Audit, it));
+        let personal = (self.personal_data.items()).map(|it| row(Table::PersonalData, it));
+        leaves.chain(personal).chain(self.others).collect()
     }
 }
 

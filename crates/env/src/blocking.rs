@@ -1,6 +1,6 @@
 //! Runs long work without blocking the runtime's other tasks.
 
-use std::panic::resume_unwind;
+use crate::task_group::apart;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// Runs work that blocks its thread. The runtime's other tasks go on meanwhile, even with one worker. Other futures in
@@ -26,13 +26,7 @@ pub fn has_threads() -> bool {
 
 /// Like [`block_in_place`], but in a separate task, so that the calling task can go on.
 pub async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    let done = tokio::spawn(async { block_in_place(work) }).await;
-    match done {
-        Ok(done) => done,
-        Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
-        // The runtime is shutting down, and this task ends with it.
-        Err(_) => std::future::pending().await,
-    }
+    apart(async { block_in_place(work) }).await
 }
 
 #[cfg(test)]

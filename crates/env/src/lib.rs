@@ -21,6 +21,7 @@ pub mod os;
 #[cfg(feature = "simulation")]
 pub mod power;
 pub mod store;
+pub mod task_group;
 mod turns;
 pub mod waiting;
 
@@ -34,6 +35,7 @@ pub use network::{
 };
 use std::sync::Arc;
 pub use store::{Batch, Database, Rows, Storage, Store, StoreError, Tables};
+pub use task_group::TaskGroup;
 pub use turns::{Turn, Turns};
 
 /// Everything outside the process that a node uses.
@@ -46,4 +48,6 @@ pub struct Env {
     /// Only the keystore gets the [`Hsm`] itself.
     pub hsm: HsmControl,
     pub archive: Option<Arc<dyn Archive>>,
+    /// The futures through which each commit passes.
+    pub commit_path: TaskGroup,
 }

@@ -4,6 +4,7 @@
 //! `conclave_contract::store_contract`.
 
 use std::ops::Bound;
+use std::sync::Arc;
 use thiserror::Error;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,6 +54,16 @@ pub enum StoreError {
 pub struct Batch {
     /// Applied in this order.
     pub writes: Vec<Write>,
+    /// Only for a [`Store`]. These are durable before any of the writes is. They may also be there although the writes are not.
+    pub segment_writes: Vec<SegmentWrite>,
+}
+
+/// See [`Store::write_segment`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SegmentWrite {
+    pub number: u64,
+    pub offset: u64,
+    pub data: Arc<[u8]>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -174,6 +185,12 @@ pub trait Tables: Send + Sync + 'static {
     /// together share one fsync.
     fn sync(&self, done: Done);
 
+    /// Like [`Tables::sync`], for a caller who has nothing else to do. While the disk is quick, it may block this caller instead of waking
+    /// another thread. The answer may overtake those of earlier calls.
+    fn sync_in_place(&self, done: Done) {
+        self.sync(done);
+    }
+
     /// How often the disk was synced since the database was opened.
     fn syncs(&self) -> u64;
 
@@ -283,11 +300,11 @@ pub trait Storage: Send + Sync + 'static {
     /// visible, but are durable only after the next [`Tables::sync`].
     ///
     /// Gives [`StoreError::Corrupt`] if durable data is missing, or after [`Storage::condemn`].
-    fn open(&self, database: Database) -> Result<std::sync::Arc<dyn Store>, StoreError>;
+    fn open(&self, database: Database) -> Result<Arc<dyn Store>, StoreError>;
 
     /// Like [`Storage::open`], for a journal: a database that adds rows at the end of a table, removes them at its beginning, and
     /// syncs all the time. Its keys are kept in memory.
-    fn open_journal(&self, database: Database) -> Result<std::sync::Arc<dyn Tables>, StoreError>;
+    fn open_journal(&self, database: Database) -> Result<Arc<dyn Tables>, StoreError>;
 
     /// Fails with [`StoreError::NewerFormat`] if this version does not know how the database is kept. Changes nothing.
     fn check_layout(&self, _database: Database) -> Result<(), StoreError> {

@@ -8,7 +8,8 @@ use crate::limits::{
 use crate::patience::Patience;
 use crate::roster::Roster;
 use conclave_core::{ClusterId, NodeId};
-use conclave_env::{Expect, Io, Network};
+use conclave_env::task_group::apart;
+use conclave_env::{Env, Expect, Io, Network, TaskGroup};
 use conclave_proto::peer::v1::peer_service_client::PeerServiceClient;
 use futures::future::{BoxFuture, select_ok};
 use hyper::rt::Executor;
@@ -27,6 +28,7 @@ use tower::Service;
 /// Connects to the other nodes. A connection to a wrong node fails.
 pub(crate) struct Dialer {
     connector: Arc<Connector>,
+    commit_path: TaskGroup,
     pub(crate) cluster: ClusterId,
     pub(crate) local: NodeId,
     pub(crate) patience: Patience,
@@ -56,8 +58,10 @@ pub(crate) struct Line {
 }
 
 /// Runs the tasks of one channel. Each task holds `running`.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 struct Tasks {
+    /// `None` for a channel whose calls read the disk.
+    group: Option<TaskGroup>,
     end: CancellationToken,
     running: Arc<()>,
 }
@@ -65,16 +69,24 @@ struct Tasks {
 impl Executor<BoxFuture<'static, ()>> for Tasks {
     fn execute(&self, task: BoxFuture<'static, ()>) {
         let (end, running) = (self.end.clone(), Arc::clone(&self.running));
-        tokio::spawn(async move {
+        let task = async move {
             end.run_until_cancelled(task).await;
             drop(running);
-        });
+        };
+        match &self.group {
+            Some(group) => drop(group.spawn(task)),
+            None => drop(tokio::spawn(task)),
+        }
     }
 }
 
 impl Line {
-    fn new() -> Self {
-        let tasks = Tasks::default();
+    fn new(group: Option<TaskGroup>) -> Self {
+        let tasks = Tasks {
+            group,
+            end: CancellationToken::new(),
+            running: Arc::default(),
+        };
         let users = Arc::new(tasks.end.clone().drop_guard());
         Self { tasks, users }
     }
@@ -92,14 +104,11 @@ impl Line {
 }
 
 impl Dialer {
-    pub(crate) fn new(
-        network: Arc<dyn Network>,
-        roster: Arc<Roster>,
-        config: &ReplicaConfig,
-    ) -> Self {
+    pub(crate) fn new(env: &Env, roster: Arc<Roster>, config: &ReplicaConfig) -> Self {
         Self {
+            commit_path: env.commit_path.clone(),
             connector: Arc::new(Connector {
-                network,
+                network: Arc::clone(&env.network),
                 roster,
                 late: Mutex::default(),
             }),
@@ -121,7 +130,7 @@ impl Dialer {
         if let Some(known) = channels.get(&target).filter(is_usable) {
             return (client_on(known.channel.clone()), known.line.clone());
         }
-        let line = Line::new();
+        let line = Line::new(Some(self.commit_path.clone()));
         let channel = line
             .endpoint()
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
@@ -145,7 +154,7 @@ impl Dialer {
         target: NodeId,
         address: &str,
     ) -> (PeerServiceClient<Channel>, Line) {
-        let line = Line::new();
+        let line = Line::new(None);
         let endpoint = line
             .endpoint()
             .initial_stream_window_size(PEER_WINDOW_BYTES);
@@ -190,10 +199,11 @@ impl Dialer {
         );
         tower::service_fn(move |_: http::Uri| {
             let (connector, address) = (connector.clone(), address.clone());
-            async move {
+            // The handshake waits for the HSM.
+            apart(async move {
                 let connected = connector.connect_within(limit, target, &address).await;
                 connected.map(TokioIo::new)
-            }
+            })
         })
     }
 }

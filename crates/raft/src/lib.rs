@@ -19,14 +19,13 @@ mod level;
 pub mod limits;
 mod log;
 mod machine;
-#[cfg(feature = "measure")]
-pub mod measure;
 mod patience;
 mod peers;
 mod purge;
 mod replica;
 mod rollbacks;
 mod roster;
+mod runtime;
 mod slot;
 mod standing;
 mod status;

@@ -7,8 +7,6 @@ pub const COMMAND_BYTES_MAX: usize = 2 << 20;
 /// Reading entries for one append call stops after this many bytes.
 pub const APPEND_BYTES: usize = 256 << 10;
 pub const APPEND_ENTRIES_MAX: u64 = 1024;
-/// Entries that are applied together, with one lock and one write to the disk.
-pub const APPLY_ENTRIES_MAX: usize = 256;
 /// Newest log entries kept in memory.
 pub const RECENT_ENTRIES_MAX: usize = 8192;
 pub const RECENT_BYTES_MAX: usize = 8 << 20;
@@ -153,6 +151,8 @@ pub const CLAIM_PAUSE: Duration = Duration::from_millis(200);
 
 /// A tile of uses has about 60 KiB. No leaf has 64 KiB.
 pub const TILE_BYTES_MAX: u64 = 16 << 20;
+/// A node remembers the keyrings of so many tiles that are not indexed yet. It reads the other tiles again.
+pub const UNINDEXED_TILES_MAX: usize = 1024;
 pub const TILE_PIECE_BYTES: usize = 16 << 10;
 /// How often a node checks the next segment of its audit log.
 pub const SCRUB_EVERY: Duration = Duration::from_secs(60);

@@ -127,6 +127,19 @@ impl<S: Tables + ?Sized> Slot<S> {
 
     /// Makes all earlier writes durable, then calls `done`.
     pub(crate) fn sync_then(&self, done: impl FnOnce(Result<(), StoreError>) + Send + 'static) {
+        self.sync_by(S::sync, done);
+    }
+
+    /// See [`Tables::sync_in_place`].
+    pub(crate) fn sync_in_place(&self, done: impl FnOnce(Result<(), StoreError>) + Send + 'static) {
+        self.sync_by(S::sync_in_place, done);
+    }
+
+    fn sync_by(
+        &self,
+        sync: fn(&S, Done),
+        done: impl FnOnce(Result<(), StoreError>) + Send + 'static,
+    ) {
         let (fault, waits, begun) = (self.fault.clone(), Arc::clone(&self.waits), Instant::now());
         let done: Done = Box::new(move |result| {
             {
@@ -139,7 +152,7 @@ impl<S: Tables + ?Sized> Slot<S> {
             done(result);
         });
         match &*self.store.read() {
-            Some(store) => store.sync(done),
+            Some(store) => sync(store, done),
             None => done(Err(self.closed())),
         }
     }

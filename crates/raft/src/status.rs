@@ -2,7 +2,7 @@
 
 use crate::fault::Fault;
 use crate::limits::STATUS_PAUSE;
-use crate::types::{Types, index};
+use crate::types::{Types, Vote, index};
 use conclave_core::NodeId;
 use futures::FutureExt as _;
 use openraft::async_runtime::WatchReceiver;
@@ -67,6 +67,25 @@ impl ReplicaStatus {
     }
 }
 
+type VoteAndRole = (Vote, ServerState, Option<u64>);
+
+fn role_in(metrics: &RaftServerMetrics<Types>) -> VoteAndRole {
+    (metrics.vote, metrics.state, metrics.current_leader)
+}
+
+/// These metrics also change with each message of the leader. Returns false when openraft has ended.
+async fn role_changes(
+    roles: &mut WatchReceiverOf<Types, RaftServerMetrics<Types>>,
+    known: VoteAndRole,
+) -> bool {
+    while role_in(&roles.borrow_watched()) == known {
+        if roles.changed().await.is_err() {
+            return false;
+        }
+    }
+    true
+}
+
 /// Publishes the status, at once if the role, the leader or the fault changes. Notes when openraft stops. Ends with openraft.
 pub(crate) async fn publish(
     mut metrics: WatchReceiverOf<Types, RaftMetrics<Types>>,
@@ -76,6 +95,7 @@ pub(crate) async fn publish(
 ) {
     let mut faults = fault.subscribe();
     loop {
+        let role = role_in(&roles.borrow_watched());
         {
             let metrics = metrics.borrow_watched();
             if let Err(fatal) = &metrics.running_state {
@@ -90,7 +110,7 @@ pub(crate) async fn publish(
         }
         let is_running = tokio::select! {
             biased;
-            changed = roles.changed() => changed.is_ok(),
+            is_running = role_changes(&mut roles, role) => is_running,
             changed = sleep(STATUS_PAUSE).then(|()| metrics.changed()) => changed.is_ok(),
             changed = faults.changed() => changed.is_ok(),
         };

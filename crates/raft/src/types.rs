@@ -1,20 +1,15 @@
 //! openraft's types, as this crate uses them.
 
+pub(crate) use crate::runtime::Runtime;
 use bytes::Bytes;
 use conclave_core::NodeId;
 use conclave_core::limits::MEMBERS_MAX;
 use conclave_core::members::Member;
 use conclave_core::members::Membership;
 use openraft::type_config::alias;
-use openraft_rt::deterministic_rng::DeterministicRng;
-use openraft_rt_tokio::TokioRuntime;
 use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
-
-/// The runtime of openraft's tasks. Its random numbers, which only affect timeouts, come from the seed of the scope
-/// that started the tasks. So a simulation can be repeated.
-pub(crate) type Runtime = DeterministicRng<TokioRuntime>;
 
 openraft::declare_raft_types!(
     /// What openraft replicates.

@@ -104,7 +104,7 @@ impl Node {
         let listeners = Listeners::open(&env, &config).await?;
         let replica = Replica::start(&env, replica_config(&config, draw(&env))).await?;
         let slot = ReplicaSlot::new(replica, env.entropy.clone());
-        let (pipeline, committer) = UsePipeline::start(slot.clone(), config.node, draw(&env));
+        let pipeline = UsePipeline::start(&env.commit_path, slot.clone(), config.node, draw(&env));
         let (stop, stopping) = watch::channel(false);
         let (port_orders, orders) = mpsc::channel(1);
         let context = Arc::new(NodeContext::new(
@@ -122,10 +122,6 @@ impl Node {
         context.env.network.trust_logins(Arc::new(authority));
         context.count_refused_certificates();
         let mut tasks = JoinSet::new();
-        tasks.spawn(async move {
-            // The committer is not joined: it ends with the last handle to the pipeline, which may outlive this node.
-            drop(committer);
-        });
         let (ports, clients, peers) = Ports::new(context.clone(), listeners);
         tasks.spawn(ports.run(orders, stopping.clone()));
         tasks.spawn(serve::clients(context.clone(), clients, stopping.clone()));

@@ -16,6 +16,7 @@ use crate::replica::ReplicaSlot;
 use conclave_core::{
     BatchId, Body, Command, NodeId, Outcome, UseBatch, UseRecord, UseRefusal, Verdict,
 };
+use conclave_env::TaskGroup;
 use filling::{Queue, Size};
 use key_writes::KeyWrite;
 use parking_lot::Mutex;
@@ -23,7 +24,6 @@ pub(crate) use refusals::{Judged, Refusals, Refused};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 
 /// Records of one call, and who waits for their verdicts.
@@ -65,9 +65,13 @@ pub struct UsePipeline {
 }
 
 impl UsePipeline {
-    /// Starts the pipeline. `incarnation` must differ for each start of the node. The task ends when the last handle is dropped
-    /// and all batches are answered.
-    pub fn start(replica: ReplicaSlot, node: NodeId, incarnation: u64) -> (Self, JoinHandle<()>) {
+    /// Starts the pipeline in `commit_path`. `incarnation` must differ for each start of the node.
+    pub fn start(
+        commit_path: &TaskGroup,
+        replica: ReplicaSlot,
+        node: NodeId,
+        incarnation: u64,
+    ) -> Self {
         let committer = Arc::new(Committer {
             replica,
             node,
@@ -82,24 +86,20 @@ impl UsePipeline {
         let (key_writes, writing) = Queue::new(RECORDS_WAITING_MAX, move |_, batch, deadline| {
             of_keys.clone().write(batch, deadline)
         });
-        let task = tokio::spawn(async {
-            tokio::join!(biased; recording, writing);
-        });
-        (
-            Self {
-                uses,
-                key_writes,
-                recorded: Arc::default(),
-                batches,
-                disk: Arc::default(),
-                log: Arc::new(Turns::new(
-                    "earlier requests of this caller were not committed in time",
-                    LOG_BYTES_EACH,
-                    None,
-                )),
-            },
-            task,
-        )
+        commit_path.spawn(recording);
+        commit_path.spawn(writing);
+        Self {
+            uses,
+            key_writes,
+            recorded: Arc::default(),
+            batches,
+            disk: Arc::default(),
+            log: Arc::new(Turns::new(
+                "earlier requests of this caller were not committed in time",
+                LOG_BYTES_EACH,
+                None,
+            )),
+        }
     }
 
     /// Uses recorded since the start.

@@ -8,6 +8,10 @@ pub const PROBE_BYTES: usize = 24 << 20;
 pub const SYNCS_WAITING_MAX: usize = 65_536;
 /// The watermark file is fsynced at most once in this time.
 pub const WATERMARK_SYNC_INTERVAL: Duration = Duration::from_secs(1);
+/// A journal's watermark follows its syncs within this time.
+pub const WATERMARK_LAG: Duration = Duration::from_millis(20);
+/// A journal syncs on its caller's thread only if its last sync has taken less than this.
+pub const QUICK_SYNC: Duration = Duration::from_millis(2);
 /// While a file is written, each piece of this size is sent to the disk. Otherwise the whole file is sent at its end, and every
 /// sync waits behind it.
 pub const BYTES_TO_WRITE_BACK: u64 = 512 << 10;

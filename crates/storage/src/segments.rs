@@ -2,7 +2,7 @@
 
 use super::error::io_error;
 use super::files::sync_dir;
-use conclave_env::store::StoreError;
+use conclave_env::store::{SegmentWrite, StoreError};
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom};
@@ -25,15 +25,32 @@ impl<'a> Segment<'a> {
     }
 
     pub(crate) fn write(&self, offset: u64, data: &[u8]) -> Result<(), StoreError> {
+        self.run(|| self.open()?.write_all_at(data, offset))
+    }
+
+    /// All writes are for this segment.
+    pub(crate) fn write_durably(&self, writes: &[SegmentWrite]) -> Result<(), StoreError> {
         self.run(|| {
-            fs::create_dir_all(self.database.join(DIR))?;
-            let file = File::options()
-                .write(true)
-                .create(true)
-                .truncate(false)
-                .open(&self.path)?;
-            file.write_all_at(data, offset)
+            let file = self.open()?;
+            // A crash may have left a file whose name is not durable yet, but then its first write comes again.
+            let is_new = file.metadata()?.len() == 0 || writes.iter().any(|it| it.offset == 0);
+            for write in writes {
+                file.write_all_at(&write.data, write.offset)?;
+            }
+            file.sync_data()?;
+            if is_new { self.sync_name() } else { Ok(()) }
         })
+    }
+
+    fn open(&self) -> io::Result<File> {
+        fs::create_dir_all(self.database.join(DIR))?;
+        let mut options = File::options();
+        (options.write(true).create(true).truncate(false)).open(&self.path)
+    }
+
+    fn sync_name(&self) -> io::Result<()> {
+        sync_dir(&self.database.join(DIR))?;
+        sync_dir(self.database)
     }
 
     pub(crate) fn sync(&self) -> Result<(), StoreError> {
@@ -42,8 +59,7 @@ impl<'a> Segment<'a> {
                 Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
                 opened => opened?.sync_all()?,
             }
-            sync_dir(&self.database.join(DIR))?;
-            sync_dir(self.database)
+            self.sync_name()
         })
     }
 

@@ -376,14 +376,17 @@ impl Store for RocksStore {
     }
 
     fn read_segment(&self, number: u64, offset: u64, len: usize) -> Result<Vec<u8>, StoreError> {
+        self.inner.write_waiting()?;
         Segment::of(&self.inner.dir, number).read(offset, len)
     }
 
     fn segments(&self) -> Result<Vec<u64>, StoreError> {
+        self.inner.write_waiting()?;
         Segment::numbers(&self.inner.dir)
     }
 
     fn remove_segment(&self, number: u64) -> Result<(), StoreError> {
+        self.inner.write_waiting()?;
         Segment::of(&self.inner.dir, number).remove()
     }
 }

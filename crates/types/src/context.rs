@@ -2,8 +2,11 @@
 
 use crate::level::{Feature, Level};
 use crate::limits::{KEY_LABELS_BYTES_MAX, KEY_LABELS_MAX, PAIR_BYTES, PAIRS_BYTES_MAX, PAIRS_MAX};
-use serde::{Deserialize, Serialize, Serializer};
+use serde::de::{Error as _, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
 use thiserror::Error;
 
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
@@ -20,10 +23,11 @@ pub enum PairsError {
 }
 
 /// A few pairs of text, sorted by name. There may be millions of these, most with one
-/// or two pairs. For so few pairs, a map would take ten times the memory.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
-#[serde(try_from = "BTreeMap<String, String>")]
-pub struct Pairs(Box<[(Box<str>, Box<str>)]>);
+/// or two pairs. For so few pairs, a map would take ten times the memory. Clones share the texts.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Pairs(Option<Arc<[Pair]>>);
+
+type Pair = (Box<str>, Box<str>);
 
 /// A ciphertext is bound to this map. The map is authenticated but not secret, and is written to
 /// the audit log.
@@ -33,7 +37,8 @@ pub type Labels = Pairs;
 
 /// Looks at the bytes first, because this is faster: pairs are checked on every read, and most are ASCII.
 fn has_control(text: &str) -> bool {
-    let is_plain = text.bytes().all(|byte| matches!(byte, b' '..=b'~'));
+    // Without an early end, the compiler looks at many bytes at once.
+    let is_plain = (text.bytes()).fold(true, |all, byte| all & matches!(byte, b' '..=b'~'));
     !is_plain && text.chars().any(char::is_control)
 }
 
@@ -45,7 +50,7 @@ impl Pairs {
 
     /// Like [`Self::new`], for a single pair.
     pub fn one(name: &str, value: String) -> Result<Self, PairsError> {
-        Self::checked([(name.into(), value.into())].into(), Level::FIRST)
+        Self::checked([(name.into(), value.into())], Level::FIRST)
     }
 
     /// The labels of a key, which may be more and longer.
@@ -69,11 +74,15 @@ impl Pairs {
     fn within(pairs: BTreeMap<String, String>, level: Level) -> Result<Self, PairsError> {
         let pairs = pairs.into_iter();
         let pairs = pairs.map(|(name, value)| (name.into_boxed_str(), value.into_boxed_str()));
-        Self::checked(pairs.collect(), level)
+        Self::checked(pairs.collect::<Vec<_>>(), level)
     }
 
     /// The pairs must be sorted, and their names must differ.
-    fn checked(pairs: Box<[(Box<str>, Box<str>)]>, level: Level) -> Result<Self, PairsError> {
+    fn checked(
+        owned: impl AsRef<[Pair]> + Into<Arc<[Pair]>>,
+        level: Level,
+    ) -> Result<Self, PairsError> {
+        let pairs = owned.as_ref();
         let (max, bytes_max) = if level.has(Feature::ManyLabels) {
             (KEY_LABELS_MAX, KEY_LABELS_BYTES_MAX)
         } else {
@@ -93,7 +102,7 @@ impl Pairs {
                 actual,
             });
         }
-        for (name, value) in &pairs {
+        for (name, value) in pairs {
             if name.is_empty() {
                 return Err(PairsError::EmptyName);
             }
@@ -103,15 +112,13 @@ impl Pairs {
                 });
             }
         }
-        Ok(Self(pairs))
+        Ok(Self((!pairs.is_empty()).then(|| owned.into())))
     }
 
     pub fn get(&self, name: &str) -> Option<&str> {
-        let place = self
-            .0
-            .binary_search_by_key(&name, |(name, _)| &**name)
-            .ok()?;
-        self.0.get(place).map(|(_, value)| &**value)
+        let pairs = self.as_slice();
+        let place = pairs.binary_search_by_key(&name, |(name, _)| name).ok()?;
+        pairs.get(place).map(|(_, value)| &**value)
     }
 
     /// These pairs without `remove`, and with `set`. Fails if the result exceeds the limits of `level`.
@@ -129,12 +136,12 @@ impl Pairs {
 
     /// Sorted by name.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &str)> {
-        self.0.iter().map(|(name, value)| (&**name, &**value))
+        (self.as_slice().iter()).map(|(name, value)| (&**name, &**value))
     }
 
     /// Sorted by name.
-    pub fn as_slice(&self) -> &[(Box<str>, Box<str>)] {
-        &self.0
+    pub fn as_slice(&self) -> &[Pair] {
+        self.0.as_deref().unwrap_or_default()
     }
 
     /// The memory that the pairs take, as counted for the state's `ENTRIES_BYTES_MAX`.
@@ -147,11 +154,11 @@ impl Pairs {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.0.is_none()
     }
 
     pub fn len(&self) -> usize {
-        self.0.len()
+        self.as_slice().len()
     }
 }
 
@@ -170,11 +177,44 @@ impl Serialize for Pairs {
     }
 }
 
+impl<'de> Deserialize<'de> for Pairs {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(PairsVisitor)
+    }
+}
+
+struct PairsVisitor;
+
+impl<'de> Visitor<'de> for PairsVisitor {
+    type Value = Pairs;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a map")
+    }
+
+    /// Every node reads the contexts of every use. Most have one pair or none, and need no map to sort them.
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Pairs, A::Error> {
+        let Some(first) = map.next_entry::<String, String>()? else {
+            return Ok(Pairs::default());
+        };
+        let pairs = if let Some(second) = map.next_entry()? {
+            let mut all = BTreeMap::new();
+            all.extend([first, second]);
+            while let Some((name, value)) = map.next_entry()? {
+                all.insert(name, value);
+            }
+            Pairs::of_key(all)
+        } else {
+            let only = [(first.0.into(), first.1.into())];
+            Pairs::checked(only, Feature::ManyLabels.level())
+        };
+        pairs.map_err(A::Error::custom)
+    }
+}
+
 impl From<Pairs> for BTreeMap<String, String> {
     fn from(pairs: Pairs) -> Self {
-        let pairs = pairs.0.into_iter();
-        pairs
-            .map(|(name, value)| (name.into_string(), value.into_string()))
-            .collect()
+        let owned = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
+        pairs.iter().map(owned).collect()
     }
 }

@@ -168,7 +168,11 @@ fn copy_audit_log(
 ) -> Result<State> {
     let (mut state, mut history) = (State::new(), Vec::new());
     old.scan("audit", |_, leaf| {
-        if state.adopt_leaf(leaf).0.is_multiple_of(ROWS_AT_ONCE as u64) {
+        if state
+            .adopt_leaf(&leaf)
+            .0
+            .is_multiple_of(ROWS_AT_ONCE as u64)
+        {
             write(state.take_changes())?;
         }
         Ok(())

@@ -215,6 +215,7 @@ impl Machine {
         let entropy = rng(self.seed, Stream::Node(self.id, life)).next_u64();
         let identity = RemoteIdentity::Node(self.node_id());
         let env = Env {
+            commit_path: conclave_env::TaskGroup::default(),
             clock: Arc::new(self.clock.clone()),
             entropy: Arc::new(MemEntropy::new(entropy)),
             network: Arc::new(SimNetwork::new(identity, self.wires.clone())),
@@ -330,6 +331,11 @@ impl Machine {
 
     pub(crate) fn is_unsealed(&self) -> bool {
         self.context().is_some_and(|it| it.seal.keys().is_ok())
+    }
+
+    /// The set of shares whose root key the node has. `None` while it is sealed.
+    pub(crate) fn unsealed_by(&self) -> Option<conclave_core::SetId> {
+        Some(self.context()?.seal.keys().ok()?.set())
     }
 
     pub(crate) fn seal_reason(&self) -> Option<String> {

@@ -31,7 +31,7 @@ pub use logins::Logins;
 pub(crate) use meter::{Allowance, DAY_MS, Full, MINUTE_MS, window};
 pub(crate) use passkeys::LostPasskeys;
 pub use powers::Power;
-pub(crate) use quotas::{Charged, Meters};
+pub(crate) use quotas::{Alerts, Charged, Meters};
 pub(crate) use rows::RulesLoader;
 pub use token_step::{Token, TokenStep, TokenTerms};
 pub use verified::Verified;

@@ -1,14 +1,13 @@
 //! Counts uses against `limit` rules. `apply` counts, so the count is exact for the whole cluster. Nodes check first, to save the work.
 
 use super::meter::{Allowance, Meter};
-use crate::audit::Note;
+use crate::audit::{AuditOperation, Note};
 use crate::codec;
 use crate::entry::Entry;
 use crate::ids::TimeMs;
 use crate::names::PrincipalName;
 use crate::rows::{CorruptRow, RowSink, Rows, StoredRow, Table};
 use crate::rules::Rule;
-use crate::shared::Shared;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -16,6 +15,8 @@ pub(crate) struct Meters(BTreeMap<Rule, BTreeMap<PrincipalName, Meter>>);
 
 /// The meters that a batch has changed. Each is saved once for the whole batch.
 pub(crate) type Charged = BTreeSet<(Rule, PrincipalName)>;
+
+pub(crate) type Alerts = Vec<(AuditOperation, Note)>;
 
 impl Meters {
     pub(crate) fn get(&self, rule: &Rule, principal: &PrincipalName) -> Meter {
@@ -32,15 +33,15 @@ impl Meters {
         meters.map(|it| it.at(now).day).max().unwrap_or(0)
     }
 
-    /// Counts an allowed use. Counts nothing, and returns false, if the use does not fit into all its quotas.
+    /// Counts an allowed use, and returns the alerts that the audit log needs before its record. Counts nothing, and returns `None`, if
+    /// the use does not fit into all its quotas.
     pub(crate) fn charge(
         &mut self,
-        shared: &mut Shared,
         entry: Entry,
         limits: Vec<(Rule, Allowance)>,
         (principal, items): (&PrincipalName, u64),
         charged: &mut Charged,
-    ) -> bool {
+    ) -> Option<Alerts> {
         let is_full = |(rule, quota): &(Rule, Allowance)| {
             self.get(rule, principal)
                 .at(entry.time)
@@ -48,8 +49,9 @@ impl Meters {
                 .is_err()
         };
         if limits.iter().any(is_full) {
-            return false;
+            return None;
         }
+        let mut alerts = Alerts::new();
         for (rule, quota) in limits {
             let meter = self
                 .0
@@ -63,11 +65,11 @@ impl Meters {
                     keyring: rule.scope.keyring().to_owned(),
                     ..Note::of(format!("{principal} has used {words} under `{rule}`"))
                 };
-                shared.record_event(entry, alert, note);
+                alerts.push((alert, note));
             }
             charged.insert((rule, principal.clone()));
         }
-        true
+        Some(alerts)
     }
 
     pub(crate) fn save(&self, rows: &mut Rows, charged: &Charged) {

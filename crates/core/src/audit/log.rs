@@ -3,7 +3,7 @@
 
 use super::archived::{Archived, Reach};
 use super::note::Note;
-use super::personal::{forgotten_mark, personal_data};
+use super::personal::{forgotten_mark, push_personal_data};
 use crate::context::EncryptionContext;
 use crate::entry::Entry;
 use crate::ids::{AuditSequence, KeyId, NodeId, Revision};
@@ -11,7 +11,7 @@ use crate::limits::FORGOTTEN_RECORDS_MAX;
 use crate::refusal::{Malformation, Refusal};
 use crate::rows::{Rows, Table};
 use conclave_record::AuditRecord;
-use conclave_types::audit::AuditTree;
+use conclave_types::audit::{AuditTree, Hash};
 use conclave_types::sha256;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,33 +40,12 @@ impl AuditLog {
             node_id: entry.node.0,
             ..record
         };
-        self.append_leaf(rows, record.to_leaf())
+        self.append_leaf(rows, &record.to_leaf())
     }
 
     /// Adds the leaf of a record. The record must have the next sequence.
-    pub(crate) fn append_leaf(&mut self, rows: &mut Rows, leaf: Vec<u8>) -> AuditSequence {
-        let sequence = self.next();
-        for (subtree, root) in self.tree.append(&leaf) {
-            rows.save_bytes(Table::AuditTree, subtree.row(), root.to_vec());
-        }
-        rows.save_bytes(Table::Audit, sequence.0.to_be_bytes(), leaf);
-        sequence
-    }
-
-    /// Saves the personal data of the next record. Returns the hash for its leaf, which is empty if there is no personal data.
-    pub(crate) fn keep_personal_data(
-        &self,
-        rows: &mut Rows,
-        entry: Entry,
-        source: &str,
-        contexts: [&EncryptionContext; 2],
-    ) -> Vec<u8> {
-        let Some(message) = personal_data(&entry.seed, self.next().0, source, contexts) else {
-            return Vec::new();
-        };
-        let hash = sha256(&message).to_vec();
-        rows.save_personal_data(self.next(), message);
-        hash
+    pub(crate) fn append_leaf(&mut self, rows: &mut Rows, leaf: &[u8]) -> AuditSequence {
+        rows.add_leaf(&mut self.tree, |bytes| bytes.extend_from_slice(leaf))
     }
 
     /// The next record must be the one of this request.
@@ -77,7 +56,8 @@ impl AuditLog {
     ) -> Result<(), Refusal> {
         self.check_forgetting(records)?;
         for record in records {
-            rows.save_personal_data(*record, forgotten_mark(self.next()));
+            let (row, mark) = (record.0.to_be_bytes(), forgotten_mark(self.next()));
+            rows.save_bytes(Table::PersonalData, row, mark);
         }
         Ok(())
     }
@@ -123,8 +103,28 @@ impl AuditLog {
 }
 
 impl Rows {
-    pub(crate) fn save_personal_data(&mut self, record: AuditSequence, message: Vec<u8>) {
-        self.save_bytes(Table::PersonalData, record.0.to_be_bytes(), message);
+    /// Adds the next leaf to the tree. `write` adds the leaf's bytes to the end of a buffer.
+    pub(crate) fn add_leaf(
+        &mut self,
+        tree: &mut AuditTree,
+        write: impl FnOnce(&mut Vec<u8>),
+    ) -> AuditSequence {
+        let sequence = AuditSequence(tree.size());
+        for (subtree, root) in tree.append(self.leaves.push_with(sequence, write)) {
+            self.save_bytes(Table::AuditTree, subtree.row(), root.to_vec());
+        }
+        sequence
+    }
+
+    /// Saves the personal data of the tree's next record, if there is any. Returns the hash for its leaf.
+    pub(crate) fn add_personal_data(
+        &mut self,
+        (tree, entry): (&AuditTree, Entry),
+        source: &str,
+        contexts: [&EncryptionContext; 2],
+    ) -> Option<Hash> {
+        let place = (&entry.seed, AuditSequence(tree.size()));
+        push_personal_data(&mut self.personal_data, place, source, contexts).map(sha256)
     }
 
     pub(crate) fn save_history(&mut self, key: KeyId, record: AuditSequence) {

@@ -2,36 +2,38 @@
 //! they can be forgotten without breaking a proof (docs/adr/0025).
 
 use super::fields::Fields;
+use super::run::EncodedRun;
 use crate::context::EncryptionContext;
 use crate::ids::AuditSequence;
 use sha2::{Digest, Sha256};
 
-/// Encodes a record's `conclave.store.v1.PersonalData`. `None` if all fields are empty.
+/// Adds a record's `conclave.store.v1.PersonalData` to a run, and returns it. `None` if all fields are empty.
 ///
 /// `seed` is the command's. Each record gets its own salt, so that the salts that remain say nothing about a forgotten one.
-pub(crate) fn personal_data(
-    seed: &[u8; 32],
-    sequence: u64,
+pub(crate) fn push_personal_data<'a>(
+    run: &'a mut EncodedRun,
+    (seed, record): (&[u8; 32], AuditSequence),
     source: &str,
     [context, destination_context]: [&EncryptionContext; 2],
-) -> Option<Vec<u8>> {
+) -> Option<&'a [u8]> {
     if source.is_empty() && context.is_empty() && destination_context.is_empty() {
         return None;
     }
     let salt = Sha256::new()
         .chain_update(seed)
-        .chain_update(sequence.to_be_bytes())
+        .chain_update(record.0.to_be_bytes())
         .finalize();
-    let mut message = Fields(Vec::with_capacity(MESSAGE_BYTES));
-    message.bytes(1, &salt);
-    message.text(2, source);
-    for (name, value) in context.iter() {
-        message.pair(3, name, value);
-    }
-    for (name, value) in destination_context.iter() {
-        message.pair(4, name, value);
-    }
-    Some(message.0)
+    Some(run.push_with(record, |bytes| {
+        let mut message = Fields(bytes);
+        message.bytes(1, &salt);
+        message.text(2, source);
+        for (name, value) in context.iter() {
+            message.pair(3, name, value);
+        }
+        for (name, value) in destination_context.iter() {
+            message.pair(4, name, value);
+        }
+    }))
 }
 
 /// The row that replaces forgotten personal data. It names the record of the request, so that readers can tell forgotten data
@@ -48,9 +50,6 @@ pub fn forgotten_by(row: &[u8]) -> Option<AuditSequence> {
 
 /// No protobuf message begins with this byte.
 const MARK: u8 = 0;
-
-/// The typical length of a use's personal data.
-const MESSAGE_BYTES: usize = 128;
 
 #[cfg(test)]
 mod tests {
@@ -86,7 +85,8 @@ mod tests {
             contexts in (context(), context()),
         ) {
             let (context, destination_context) = &contexts;
-            let written = personal_data(&seed, sequence, &source, [context, destination_context]);
+            let (mut run, record) = (EncodedRun::default(), AuditSequence(sequence));
+            let written = push_personal_data(&mut run, (&seed, record), &source, [context, destination_context]);
             let is_empty = source.is_empty() && context.is_empty() && destination_context.is_empty();
             prop_assert_eq!(written.is_none(), is_empty);
             let expected = Published {

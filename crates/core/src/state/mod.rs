@@ -1,7 +1,7 @@
 //! The replicated state and the one function that changes it. This module puts the subjects together.
 //!
 //! [`State::apply`] is deterministic: it reads no clock, randomness or hash order. A bad command gives an outcome, not a
-//! panic. `apply` also makes rows of all changes ([`State::take_changes`]). The state machine writes these rows in one batch
+//! panic. `apply` also makes rows of all changes ([`State::take_rows`]). The state machine writes these rows in one batch
 //! with the applied log id.
 
 mod adopt;
@@ -50,6 +50,7 @@ mod switchover;
 #[cfg(test)]
 mod tests;
 mod update;
+mod use_records;
 mod uses;
 mod version_blocks;
 mod writes;
@@ -80,13 +81,14 @@ use crate::protection::Protection;
 use crate::refusal::Refusal;
 use crate::regions::Regions;
 use crate::requests::RequestMemory;
-use crate::rows::{RowChange, Table};
+use crate::rows::{RowChange, Rows, Table};
 use crate::rules::Rule;
 use crate::shared::Shared;
 use crate::uses::Batches;
 use conclave_record::AuditOperation as Op;
 use conclave_record::details::TimeCorrection;
 use std::collections::BTreeSet;
+use use_records::UseRecords;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct State {
@@ -111,6 +113,12 @@ pub struct State {
     deleted_data_key: Option<Box<DataKey>>,
 }
 
+/// A command, with the work for it that only had to read the state.
+pub struct Prepared {
+    command: Command,
+    records: Option<UseRecords>,
+}
+
 impl State {
     /// The first byte of each row.
     pub const FORMAT: u8 = codec::FORMAT;
@@ -125,15 +133,41 @@ impl State {
     /// Applies one command. `index` is the command's place in the log, and becomes the revision of everything that the
     /// command changes.
     pub fn apply(&mut self, index: LogIndex, command: Command, verify: Verify) -> Outcome {
-        self.time = self.time.max(command.time);
-        let entry = Entry {
+        let prepared = self.prepare(command);
+        self.apply_prepared(index, prepared, verify)
+    }
+
+    /// The first half of [`Self::apply`]. The state must not change before the second half.
+    pub fn prepare(&self, mut command: Command) -> Prepared {
+        let entry = self.entry_of(LogIndex(0), &command, no_signatures);
+        let records = if let Body::Uses(batch) = &mut command.body {
+            Self::is_sound_batch(batch).then(|| self.build_use_records(entry, batch))
+        } else {
+            None
+        };
+        Prepared { command, records }
+    }
+
+    fn entry_of(&self, index: LogIndex, command: &Command, verify: Verify) -> Entry {
+        Entry {
             revision: Revision(index.0),
             node: command.node,
-            time: self.time,
+            time: self.time.max(command.time),
             clock: command.time,
             seed: command.seed,
             verify,
-        };
+        }
+    }
+
+    pub fn apply_prepared(
+        &mut self,
+        index: LogIndex,
+        prepared: Prepared,
+        verify: Verify,
+    ) -> Outcome {
+        let Prepared { command, records } = prepared;
+        let entry = self.entry_of(index, &command, verify);
+        self.time = entry.time;
         let first_row = self.shared.rows.len();
         let is_harmless = self.takes_nothing_away(&command.body);
         let outcome = match command.body {
@@ -151,7 +185,7 @@ impl State {
             Body::Refused { first, count } => {
                 Outcome::Written(Err(self.record_refused(entry, &first, count)))
             }
-            Body::Uses(batch) => self.record_uses(entry, batch),
+            Body::Uses(batch) => self.record_uses(entry, batch, records),
             Body::Tick => {
                 self.tick(entry);
                 Outcome::None
@@ -210,8 +244,13 @@ impl State {
     }
 
     /// The rows that have changed since the last call.
+    pub fn take_rows(&mut self) -> Rows {
+        std::mem::take(&mut self.shared.rows)
+    }
+
+    /// Like [`Self::take_rows`], with a change for each record.
     pub fn take_changes(&mut self) -> Vec<RowChange> {
-        self.shared.rows.take()
+        self.take_rows().into_changes()
     }
 
     pub fn is_due(&self, now: TimeMs) -> bool {

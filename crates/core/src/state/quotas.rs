@@ -127,13 +127,10 @@ impl State {
         let limits = self.limits_on_change(&call, &write.change);
         let done = carry_out(self)?;
         let mut charged = Charged::new();
-        self.meters.charge(
-            &mut self.shared,
-            entry,
-            limits,
-            (principal, 1),
-            &mut charged,
-        );
+        let alerts = (self.meters).charge(entry, limits, (principal, 1), &mut charged);
+        for (alert, note) in alerts.unwrap_or_default() {
+            self.shared.record_event(entry, alert, note);
+        }
         self.meters.save(&mut self.shared.rows, &charged);
         Ok(done)
     }

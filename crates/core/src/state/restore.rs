@@ -24,8 +24,8 @@ impl State {
         &mut self,
         restoration: &mut Restoration,
         record: &AuditRecord,
-        leaf: Vec<u8>,
-        personal: Option<Vec<u8>>,
+        leaf: &[u8],
+        personal: Option<&[u8]>,
     ) -> Replay {
         let revision = Revision(record.newest_revision());
         if restoration.newest.is_none() {
@@ -50,7 +50,7 @@ impl State {
             self.note_ending(record, &mut None);
         }
         if let Some(personal) = personal {
-            self.shared.rows.save_personal_data(sequence, personal);
+            self.shared.rows.personal_data.push(sequence, personal);
         }
         Ok(replayed)
     }
@@ -230,7 +230,7 @@ impl State {
                     .order_again(&mut self.shared, &self.keys, record)
             }
             Op::AddCloudTarget | Op::RemoveCloudTarget => self.clouds.change_target_again(record),
-            _ => self.keys.prepare_repetition(restoration, record, operation),
+            _ => (self.keys).prepare_repetition(&mut self.shared, restoration, record, operation),
         }
     }
 

@@ -1,61 +1,88 @@
 //! The verdicts on use records. For each key, a verdict compares two revisions: the key's, and that of the access rules. It also
 //! checks the time and the quotas, if rules depend on them.
 
+use super::use_records::UseRecords;
 use super::{Demand, State};
-use crate::access::Charged;
+use crate::access::{Alerts, Charged};
 use crate::entry::Entry;
-use crate::ids::{AuditSequence, KeyId, Revision, VersionNumber};
+use crate::ids::{KeyId, Revision, VersionNumber};
 use crate::keys::{DataKey, DataKeyUse, NewDataKey, Usage, is_wrapped_data_key};
 use crate::level::Feature;
 use crate::limits::TEXT_BYTES_MAX;
 use crate::outcome::Outcome;
 use crate::places::Recipient;
 use crate::refusal::UseRefusal;
-use crate::shared::Shared;
-use crate::uses::{Operation, Recall, UseBatch, UseRecord, UsedKey, Verdict, use_leaf};
+use crate::uses::{Operation, Recall, UseBatch, UseRecord, UsedKey};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// The versions that a batch used. The usage of each version is saved once for the whole batch.
-type Used = BTreeMap<(KeyId, VersionNumber), Usage>;
+/// What a batch has changed. Each version's usage and each meter is saved once for the whole batch.
+#[derive(Default)]
+struct Counted {
+    used: BTreeMap<(KeyId, VersionNumber), Usage>,
+    charged: Charged,
+}
 
 impl State {
-    pub(super) fn record_uses(&mut self, entry: Entry, mut batch: UseBatch) -> Outcome {
-        if self.members.is_removed(entry.node)
-            || !batch.is_well_formed()
-            || batch
-                .patterns()
-                .iter()
-                .any(|record| record.source.len() > TEXT_BYTES_MAX || !Self::is_registrable(record))
-        {
+    pub(super) fn is_sound_batch(batch: &UseBatch) -> bool {
+        let is_sound = |record: &UseRecord| {
+            record.source.len() <= TEXT_BYTES_MAX && Self::is_registrable(record)
+        };
+        batch.is_well_formed() && batch.patterns().iter().all(is_sound)
+    }
+
+    /// Only a sound batch has `records`.
+    pub(super) fn record_uses(
+        &mut self,
+        entry: Entry,
+        mut batch: UseBatch,
+        records: Option<UseRecords>,
+    ) -> Outcome {
+        let Some(records) = records.filter(|_| !self.members.is_removed(entry.node)) else {
             return Outcome::BatchRefused;
-        }
-        let (id, digest) = (batch.id, batch.digest(&entry.seed));
+        };
+        let (id, digest) = (batch.id, records.digest);
         match self.batches.recall(entry.node, id, digest) {
             Recall::New => {}
             Recall::Known(verdicts) => return Outcome::Verdicts(verdicts.to_vec()),
             Recall::Refused => return Outcome::BatchRefused,
         }
-        let (mut used, mut charged) = (Used::new(), Charged::new());
-        let mut verdicts = Vec::with_capacity(batch.len());
-        while verdicts.len() < batch.len() {
-            let call = batch.call_from(verdicts.len());
-            let fits = self.fits_as_a_whole(&mut batch, call.clone());
-            batch.visit(call, |record| {
-                verdicts.push(if fits || record.refusal.is_some() {
-                    self.judge(entry, record, &mut used, &mut charged)
-                } else {
-                    Verdict::Retry
-                });
-            });
-        }
-        for ((key, number), usage) in used {
-            self.shared.rows.save_usage(key, number, usage);
-        }
-        self.meters.save(&mut self.shared.rows, &charged);
+        let judged = self.judge_all(entry, &mut batch);
+        let verdicts = self.add_use_records(entry, &mut batch, judged, records);
         self.batches
             .remember(&mut self.shared, entry.node, id, digest, &verdicts);
         Outcome::Verdicts(verdicts)
+    }
+
+    /// `None` for each use that must be decided again.
+    fn judge_all(&mut self, entry: Entry, batch: &mut UseBatch) -> Vec<Option<Alerts>> {
+        let (mut counted, mut judged) = (Counted::default(), Vec::with_capacity(batch.len()));
+        let mut last = None;
+        while judged.len() < batch.len() {
+            let call = batch.call_from(judged.len());
+            let fits = self.fits_as_a_whole(batch, call.clone());
+            batch.visit(call, |record, pattern| {
+                // Uses of one pattern differ only in their requests and contexts. Only an export depends on its context, and only a
+                // registration changes what a later verdict reads.
+                let is_alike =
+                    record.data_key.is_none() && record.operation != Operation::ExportKey;
+                let is_current = match last {
+                    Some((known, is_current)) if known == pattern && is_alike => is_current,
+                    Some(_) | None => self.is_decision_current(record),
+                };
+                last = Some((pattern, is_current));
+                judged.push(match record.refusal {
+                    Some(_) => is_current.then(Alerts::new),
+                    None if is_current && fits => self.count(entry, record, &mut counted),
+                    None => None,
+                });
+            });
+        }
+        for ((key, number), usage) in counted.used {
+            self.shared.rows.save_usage(key, number, usage);
+        }
+        self.meters.save(&mut self.shared.rows, &counted.charged);
+        judged
     }
 
     /// Whether the records of one call fit into their quotas together. Another call may have been faster since the node looked.
@@ -64,7 +91,7 @@ impl State {
             return true;
         }
         let (mut demand, mut caller) = (Demand::default(), None);
-        batch.visit(call, |record| {
+        batch.visit(call, |record, _| {
             if record.refusal.is_none() {
                 self.add_use(&mut demand, record);
                 caller.get_or_insert_with(|| record.principal.clone());
@@ -100,42 +127,28 @@ impl State {
                 .is_none_or(|it| it.contains(&self.time))
     }
 
-    fn judge(
-        &mut self,
-        entry: Entry,
-        record: &UseRecord,
-        used: &mut Used,
-        charged: &mut Charged,
-    ) -> Verdict {
-        if self.is_decision_current(record)
-            && (record.refusal.is_some() || self.charge(entry, record, charged))
-        {
-            if record.refusal.is_none() {
-                let keys = record.key.iter().chain(&record.destination);
-                for key in keys.filter(|key| key.id.is_some()) {
-                    let (name, number) = (key.name.as_str(), key.version.unwrap_or_default());
-                    let counted = self.keys.count_use(name, number, record.count, entry.time);
-                    used.extend(counted.map(|(id, usage)| ((id, number), usage)));
-                }
-                if let (Some(target), Some(key)) = (&record.later.target, &record.key) {
-                    self.clouds.note_export(
-                        &mut self.shared,
-                        target,
-                        &key.name,
-                        key.version.unwrap_or_default(),
-                    );
-                }
-                if record.operation == Operation::ExportKey {
-                    self.note_export(entry, record);
-                }
-                if let Some(DataKeyUse::Register(new)) = record.data_key.as_deref() {
-                    self.register(entry, record, new);
-                }
-            }
-            Verdict::Recorded(self.record_use(entry, record))
-        } else {
-            Verdict::Retry
+    /// Counts a use that has succeeded. Counts nothing, and returns `None`, if the use does not fit into all its quotas.
+    fn count(&mut self, entry: Entry, record: &UseRecord, counted: &mut Counted) -> Option<Alerts> {
+        let (limits, items) = (self.limits_on(record), record.count.into());
+        let by = (&record.principal, items);
+        let alerts = (self.meters).charge(entry, limits, by, &mut counted.charged)?;
+        let keys = record.key.iter().chain(&record.destination);
+        for key in keys.filter(|key| key.id.is_some()) {
+            let (name, number) = (key.name.as_str(), key.version.unwrap_or_default());
+            let usage = self.keys.count_use(name, number, record.count, entry.time);
+            (counted.used).extend(usage.map(|(id, usage)| ((id, number), usage)));
         }
+        if let (Some(target), Some(key)) = (&record.later.target, &record.key) {
+            let version = key.version.unwrap_or_default();
+            (self.clouds).note_export(&mut self.shared, target, &key.name, version);
+        }
+        if record.operation == Operation::ExportKey {
+            self.note_export(entry, record);
+        }
+        if let Some(DataKeyUse::Register(new)) = record.data_key.as_deref() {
+            self.register(entry, record, new);
+        }
+        Some(alerts)
     }
 
     fn note_export(&mut self, entry: Entry, record: &UseRecord) {
@@ -146,18 +159,6 @@ impl State {
             self.shared
                 .note_export(exported, to.unwrap_or_else(caller), entry.time);
         }
-    }
-
-    /// Counts nothing, and returns false, if the use does not fit into all its quotas.
-    fn charge(&mut self, entry: Entry, record: &UseRecord, charged: &mut Charged) -> bool {
-        let (limits, items) = (self.limits_on(record), record.count.into());
-        self.meters.charge(
-            &mut self.shared,
-            entry,
-            limits,
-            (&record.principal, items),
-            charged,
-        )
     }
 
     fn is_current(&self, used: &UsedKey) -> bool {
@@ -220,23 +221,5 @@ impl State {
             later: new.later.clone(),
         };
         self.keys.put_data_key(&mut self.shared, new.id, data_key);
-    }
-
-    fn record_use(&mut self, entry: Entry, record: &UseRecord) -> AuditSequence {
-        let authentication = self.words_for(&record.authentication);
-        let Shared {
-            audit, rows, level, ..
-        } = &mut self.shared;
-        let contexts = [&record.context, &record.destination_context];
-        let hash = audit.keep_personal_data(rows, entry, &record.source, contexts);
-        let leaf = use_leaf(
-            audit.next().0,
-            entry.time,
-            entry.node,
-            (record, &authentication),
-            &hash,
-            *level,
-        );
-        audit.append_leaf(rows, leaf)
     }
 }

@@ -244,6 +244,8 @@ impl State {
             Actor::Node => (String::new(), "node".into(), <&[u8]>::default()),
         };
         let Shared { audit, rows, .. } = &mut self.shared;
+        let contexts = [&note.personal, &EncryptionContext::default()];
+        let hash = rows.add_personal_data((&audit.tree, entry), &write.source, contexts);
         let cause = AuditRecord {
             request_id: write.request.as_bytes().to_vec(),
             attempt: write.attempt,
@@ -253,12 +255,7 @@ impl State {
             count,
             outcome: outcome.into(),
             reason: reason.to_owned(),
-            personal_data_hash: audit.keep_personal_data(
-                rows,
-                entry,
-                &write.source,
-                [&note.personal, &EncryptionContext::default()],
-            ),
+            personal_data_hash: hash.map(Vec::from).unwrap_or_default(),
             ..AuditRecord::default()
         };
         let record = self.shared.record(entry, note, cause);

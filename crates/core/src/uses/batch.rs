@@ -68,7 +68,7 @@ impl UseBatch {
     pub fn records(&self) -> Vec<UseRecord> {
         let mut records = Vec::with_capacity(self.len());
         self.clone()
-            .visit(0..self.len(), |record| records.push(record.clone()));
+            .visit(0..self.len(), |record, _| records.push(record.clone()));
         records
     }
 
@@ -108,12 +108,12 @@ impl UseBatch {
         first..first.saturating_add(others).saturating_add(1)
     }
 
-    /// Calls `each` with these records, in order. Copies no pattern.
-    pub(crate) fn visit(&mut self, records: Range<usize>, mut each: impl FnMut(&UseRecord)) {
+    /// Calls `each` with these records, in order, and with the place of each one's pattern. Copies no pattern.
+    pub(crate) fn visit(&mut self, records: Range<usize>, mut each: impl FnMut(&UseRecord, usize)) {
         for one in self.uses.get_mut(records).unwrap_or_default() {
             if let Some(record) = self.patterns.get_mut(one.pattern) {
                 one.swap_fields(record);
-                each(record);
+                each(record, one.pattern);
                 one.swap_fields(record);
             }
         }

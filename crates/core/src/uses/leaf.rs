@@ -8,16 +8,17 @@ use crate::names::KeyName;
 use conclave_record::details::Export;
 use conclave_record::{AuditOutcome, Details};
 
-/// The leaf of a use, with the same bytes as [`crate::AuditRecord::to_leaf`]. Nearly all records are uses, so this function
+/// Adds the leaf of a use to a buffer, with the same bytes as [`crate::AuditRecord::to_leaf`]. Nearly all records are uses, so this function
 /// avoids copying their texts.
-pub(crate) fn use_leaf(
+pub(crate) fn write_use_leaf(
+    bytes: &mut Vec<u8>,
     sequence: u64,
     time: TimeMs,
     node: NodeId,
     (it, authentication): (&UseRecord, &str),
     personal_data_hash: &[u8],
     level: Level,
-) -> Vec<u8> {
+) {
     let outcome = match it.refusal {
         None => AuditOutcome::Allowed,
         Some(refusal) if refusal.is_denial() => AuditOutcome::Denied,
@@ -27,7 +28,7 @@ pub(crate) fn use_leaf(
     let version =
         |used: Option<&UsedKey>| used.and_then(|used| used.version).map_or(0, |v| v.0.into());
     let id = key.and_then(|used| used.id);
-    let mut leaf = Fields(Vec::with_capacity(LEAF_BYTES));
+    let mut leaf = Fields(bytes);
     leaf.number(1, sequence);
     leaf.number(2, time.0);
     leaf.number(3, node.0);
@@ -69,13 +70,9 @@ pub(crate) fn use_leaf(
     leaf.bytes(30, it.exported_to.as_ref().map_or(&[], |it| it.as_slice()));
     leaf.bytes(31, personal_data_hash);
     if let Some(export) = export.filter(|_| level.has(Feature::TypedAuditDetails)) {
-        export.encode(&mut leaf.0);
+        export.encode(leaf.0);
     }
-    leaf.0
 }
-
-/// The typical length of a use's leaf.
-const LEAF_BYTES: usize = 256;
 
 #[cfg(test)]
 mod tests {
@@ -91,7 +88,7 @@ mod tests {
     use crate::uses::Operation;
     use proptest::prelude::*;
 
-    /// Builds the full [`AuditRecord`] of a use, to compare its bytes with those of [`use_leaf`].
+    /// Builds the full [`AuditRecord`] of a use, to compare its bytes with those of [`write_use_leaf`].
     fn long_way(
         sequence: u64,
         time: TimeMs,
@@ -221,7 +218,9 @@ mod tests {
         ) {
             let (time, node) = (TimeMs(time), NodeId(node));
             let expected = long_way(sequence, time, node, &it, &hash).to_leaf();
-            prop_assert_eq!(use_leaf(sequence, time, node, (&it, "mtls"), &hash, Level::NEWEST), expected);
+            let mut leaf = Vec::new();
+            write_use_leaf(&mut leaf, sequence, time, node, (&it, "mtls"), &hash, Level::NEWEST);
+            prop_assert_eq!(leaf, expected);
         }
     }
 }

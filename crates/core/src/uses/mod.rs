@@ -7,7 +7,7 @@ mod memory;
 
 pub use batch::{BatchId, UseBatch};
 pub use decision::{Denial, UsePermit};
-pub(crate) use leaf::use_leaf;
+pub(crate) use leaf::write_use_leaf;
 #[cfg(test)]
 pub(crate) use memory::{AppliedBatch, Incarnations};
 pub(crate) use memory::{Batches, BatchesLoader, Recall};

@@ -27,7 +27,7 @@ fn try_replay(
     restoration: &mut Restoration,
     record: &AuditRecord,
 ) -> Result<Replayed, UnreadableRecord> {
-    state.replay(restoration, record, record.to_leaf(), None)
+    state.replay(restoration, record, &record.to_leaf(), None)
 }
 
 pub(crate) fn reincarnate(state: &mut State) {

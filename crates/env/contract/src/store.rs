@@ -109,6 +109,19 @@ async fn segments_outlive_checkpoints(storage: &dyn Storage) -> Result<(), Store
     store.sync_segment(7)?;
     assert_eq!(store.segments()?, [9]);
     assert_eq!(store.read_segment(7, 0, 9)?, b"");
+
+    for (offset, data) in [(0, b"with "), (5, b"batch")] {
+        let mut batch = Batch::new();
+        batch
+            .segment_writes
+            .push(conclave_env::store::SegmentWrite {
+                number: 3,
+                offset,
+                data: data.as_slice().into(),
+            });
+        store.write(batch)?;
+    }
+    assert_eq!(store.read_segment(3, 0, 99)?, b"with batch");
     Ok(())
 }
 

@@ -117,8 +117,12 @@ impl Tables for MemStore {
             .compare(table, here, |beneath| beneath.last(table))
     }
 
-    fn write(&self, batch: Batch) -> Result<(), StoreError> {
+    fn write(&self, mut batch: Batch) -> Result<(), StoreError> {
         fail_if_broken(&self.handle, &self.syncs)?;
+        for write in std::mem::take(&mut batch.segment_writes) {
+            self.write_segment(write.number, write.offset, &write.data)?;
+            self.sync_segment(write.number)?;
+        }
         self.handle.reach(Cut::Change(1));
         let database = self.handle.database;
         if let Some((store, underside)) = self.handle.tables_beneath() {

@@ -10,7 +10,8 @@ use crate::codec;
 use crate::limits::APPEND_BYTES;
 use crate::slot::JournalSlot;
 use crate::types::{Entry, LogId, Types, Vote};
-use conclave_core::LogIndex;
+use conclave_core::{LogIndex, NodeId};
+use conclave_env::task_group::{apart, spawn};
 use conclave_env::{Batch, StoreError};
 use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
@@ -34,6 +35,7 @@ const END_OF_ENTRIES: [u8; 9] = [0xff; 9];
 pub(crate) struct LogStore(Arc<Log>);
 
 struct Log {
+    node: NodeId,
     slot: Arc<JournalSlot>,
     memory: Mutex<Memory>,
 }
@@ -110,7 +112,11 @@ fn meta<T: Serialize>(row: &[u8], value: &T) -> Batch {
 
 impl LogStore {
     /// Reads the end of the log. Later, the length of the log is known with a precision of `mark_bytes`.
-    pub(crate) fn load(slot: Arc<JournalSlot>, mark_bytes: u64) -> Result<Self, StoreError> {
+    pub(crate) fn load(
+        node: NodeId,
+        slot: Arc<JournalSlot>,
+        mark_bytes: u64,
+    ) -> Result<Self, StoreError> {
         let vote = read_meta(&slot, VOTE_ROW)?;
         let purged: Option<LogId> = read_meta(&slot, PURGED_ROW)?;
         let last = slot.with(|store| store.last(ENTRIES))?;
@@ -128,7 +134,7 @@ impl LogStore {
             recent: Recent::default(),
             marks,
         });
-        Ok(Self(Arc::new(Log { slot, memory })))
+        Ok(Self(Arc::new(Log { node, slot, memory })))
     }
 
     pub(crate) fn purged(&self) -> Option<LogId> {
@@ -165,18 +171,19 @@ impl LogStore {
     }
 
     /// Entries of a range, up to `bytes_max`, but at least one if there is one.
-    fn entries(
-        &self,
-        range: &impl RangeBounds<u64>,
-        bytes_max: usize,
-    ) -> Result<Vec<Entry>, StoreError> {
-        let range = self.clamp(range);
+    async fn entries(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
         if range.is_empty() {
             return Ok(Vec::new());
         }
         if let Some(entries) = self.0.memory.lock().recent.get(&range, bytes_max) {
             return Ok(entries);
         }
+        let log = self.clone();
+        let read = apart(async move { log.read_entries(&log.clamp(&range), bytes_max) });
+        read.await.map_err(io::Error::other)
+    }
+
+    fn read_entries(&self, range: &Range<u64>, bytes_max: usize) -> Result<Vec<Entry>, StoreError> {
         let (mut entries, mut bytes, mut from) = (Vec::new(), 0, range.start);
         while from < range.end && bytes < bytes_max {
             let (start, end) = (row(from), row(range.end));
@@ -221,12 +228,11 @@ impl RaftLogReader<Types> for LogStore {
     where
         R: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        self.entries(&range, usize::MAX).map_err(io::Error::other)
+        self.entries(self.clamp(&range), usize::MAX).await
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        self.entries(&(start..end), APPEND_BYTES)
-            .map_err(io::Error::other)
+        self.entries(self.clamp(&(start..end)), APPEND_BYTES).await
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
@@ -275,7 +281,7 @@ impl RaftLogStorage<Types> for LogStore {
     where
         I: IntoIterator<Item = Entry, IntoIter: OptionalSend> + OptionalSend,
     {
-        {
+        let leads = {
             let encoded = entries.into_iter().map(|it| (codec::encode(&it), it));
             let encoded: Vec<(Vec<u8>, Entry)> = encoded.collect();
             let mut batch = Batch::new();
@@ -297,10 +303,18 @@ impl RaftLogStorage<Types> for LogStore {
                 memory.last = Some(entry.log_id);
                 memory.recent.push(entry, bytes);
             }
+            (memory.vote).is_none_or(|it| it.leader_id.node_id == self.0.node.0)
+        };
+        let done =
+            move |result: Result<_, _>| callback.io_completed(result.map_err(io::Error::other));
+        if leads {
+            // A leader sends its entries meanwhile, and its heartbeats also if its disk stalls.
+            self.0.slot.sync_then(done);
+        } else {
+            // This runs after openraft has appended all that has arrived.
+            let slot = Arc::clone(&self.0.slot);
+            spawn(async move { slot.sync_in_place(done) });
         }
-        self.0
-            .slot
-            .sync_then(move |result| callback.io_completed(result.map_err(io::Error::other)));
         Ok(())
     }
 

@@ -1,6 +1,6 @@
 //! [`StateMachine`]: applies committed entries to the state and its rows, when openraft asks for it.
 //!
-//! Several entries go into one batch, together with the applied log id and the membership. So the rows and the applied log id still
+//! The rows of an entry go into one batch, together with the applied log id and the membership. So the rows and the applied log id still
 //! match after a crash. Nothing is synced: after a crash, the log replays the lost entries.
 
 use super::runs::{self, Run};
@@ -8,10 +8,10 @@ use super::snapshot::{Held, Loaded, SnapshotBuilder, SnapshotData};
 use super::{Machine, StateMachine, rows};
 use crate::error::RaftError;
 use crate::level::TooOld;
-use crate::limits::{APPLY_ENTRIES_MAX, DIGESTS_KEPT};
+use crate::limits::DIGESTS_KEPT;
 use crate::slot::StoreSlot;
 use crate::standing::Standing;
-use crate::types::{Applied, LogId, Opaque, Payload, SnapshotMeta, StoredMembership, Types};
+use crate::types::{Applied, Entry, LogId, Opaque, Payload, SnapshotMeta, StoredMembership, Types};
 use conclave_core::audit::Hash;
 use conclave_core::members::Members;
 use conclave_core::{
@@ -19,10 +19,11 @@ use conclave_core::{
     Verify,
 };
 use conclave_env::blocking::block_in_place;
+use conclave_env::task_group::leave;
 use conclave_env::{Archive, StoreError};
 use futures::{Stream, StreamExt};
 use openraft::OptionalSend;
-use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine, Snapshot};
+use openraft::storage::{EntryResponder, RaftStateMachine, Snapshot};
 use openraft::type_config::alias::SnapshotOf;
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
@@ -54,6 +55,10 @@ impl StateMachine {
             slot,
             members: watch::Sender::new(Arc::new(state.members().clone())),
             is_protected: state.periods().is_on().into(),
+            level: state.level().number().into(),
+            open_tile: Mutex::default(),
+            cleared_tiles: AtomicU64::default(),
+            unindexed: Mutex::default(),
             state: RwLock::new(state),
             place: Mutex::new(place),
             held: Mutex::new(held),
@@ -99,6 +104,11 @@ impl StateMachine {
     /// Does not wait for the state's lock.
     pub(crate) fn is_protected(&self) -> bool {
         self.0.is_protected.load(Ordering::Relaxed)
+    }
+
+    /// Does not wait for the state's lock.
+    pub(crate) fn level(&self) -> Level {
+        Level::new(self.0.level.load(Ordering::Relaxed)).expect("it is the number of a level")
     }
 
     /// Whether a command with this time could make an ending final while its period still runs by the clock `own`.
@@ -178,74 +188,58 @@ impl StateMachine {
     ) -> Result<Run, StoreError> {
         runs::read(&*self.0.slot, Table::PersonalData, start, limit)
     }
-
-    /// Applies consecutive entries. If this fails, none of them is on the disk.
-    fn apply_group(&self, entries: Vec<Readable>) -> io::Result<()> {
-        let machine = &*self.0;
-        let mut answers = Vec::with_capacity(entries.len());
-        let mut compared = None;
-        {
-            // Readers see the state and its rows change together.
-            let mut state = machine.state.write();
-            let mut place = machine.place.lock();
-            let mut next = place.clone();
-            for Readable {
-                log_id,
-                content,
-                responder,
-            } in entries
-            {
-                let outcome = match content {
-                    Content::Blank => None,
-                    Content::Membership(membership) => {
-                        let now = crate::types::membership(membership.membership());
-                        state.apply_membership(
-                            LogIndex(log_id.index),
-                            NodeId(log_id.leader_id.node_id),
-                            &now,
-                        );
-                        next.membership = membership;
-                        None
-                    }
-                    Content::Command(command) => {
-                        Some(state.apply(LogIndex(log_id.index), *command, self.0.verify))
-                    }
-                };
-                next.applied = Some(log_id);
-                if let Some(Outcome::Compared(at)) = outcome {
-                    compared = Some(at);
-                }
-                if let Some(responder) = responder {
-                    let bytes = outcome.map_or_else(Vec::new, |outcome| outcome.encode());
-                    answers.push((responder, Applied(Opaque::from(bytes))));
-                }
-            }
-            if let Err(why) = TooOld::check(state.level(), machine.newest) {
-                // Nobody uses this state any more, because the replica stops.
-                return Err(io::Error::other(machine.slot.stop(why)));
-            }
-            let batch = rows::batch(&*machine.slot, state.take_changes(), &next);
-            let written = machine.slot.with(|store| store.write(batch?));
-            written.map_err(io::Error::other)?;
-            *place = next;
-            machine.publish(&state);
-            machine
-                .applied
-                .send_replace(index_of(place.applied.as_ref()));
-        }
-        if let Some(at) = compared {
-            machine.take_digest(at);
-        }
-        for (responder, answer) in answers {
-            responder.send(answer);
-        }
-        Ok(())
-    }
 }
 
 impl Machine {
+    /// If this fails, nothing of the entry is on the disk. A node that cannot read an entry must stop: if it skipped the entry, its state
+    /// would differ from that of the other nodes.
+    fn apply(&self, Entry { log_id, payload }: Entry) -> io::Result<Option<Outcome>> {
+        let index = LogIndex(log_id.index);
+        let mut open_tile = self.lock_open_tile().map_err(io::Error::other)?;
+        let prepared = if let Payload::Normal(proposal) = &payload {
+            let unreadable = |error| io::Error::other(format!("entry {index} of the log: {error}"));
+            let command = Command::decode(&proposal.0.0).map_err(unreadable)?;
+            Some(self.state.read().prepare(command))
+        } else {
+            None
+        };
+        // Readers see the state and its rows change together.
+        let (mut state, mut place) = (self.state.write(), self.place.lock());
+        let mut next = place.clone();
+        next.applied = Some(log_id);
+        if let Payload::Membership(membership) = payload {
+            let now = crate::types::membership(&membership);
+            state.apply_membership(index, NodeId(log_id.leader_id.node_id), &now);
+            next.membership = StoredMembership::new(Some(log_id), membership);
+        }
+        let outcome = prepared.map(|it| state.apply_prepared(index, it, self.verify));
+        if let Err(why) = TooOld::check(state.level(), self.newest) {
+            // Nobody uses this state any more, because the replica stops.
+            return Err(io::Error::other(self.slot.stop(why)));
+        }
+        let batch = rows::batch(&*self.slot, state.take_rows(), &next, open_tile.as_mut());
+        let written = self.slot.with(|store| {
+            let (batch, tiles) = batch?;
+            store.write(batch).map(|()| tiles)
+        });
+        let tiles = written.map_err(io::Error::other)?;
+        *place = next;
+        self.publish(&state);
+        self.applied.send_replace(index);
+        drop((state, place, open_tile));
+
+        for tile in &tiles {
+            self.note_keyrings(tile);
+        }
+        if let Some(Outcome::Compared(at)) = outcome {
+            self.take_digest(at);
+        }
+        Ok(outcome)
+    }
+
     pub(super) fn publish(&self, state: &State) {
         (self.is_protected).store(state.periods().is_on(), Ordering::Relaxed);
+        (self.level).store(state.level().number(), Ordering::Relaxed);
         if **self.members.borrow() != *state.members() {
             self.members.send_replace(Arc::new(state.members().clone()));
         }
@@ -263,48 +257,6 @@ impl Machine {
     }
 }
 
-/// An entry that this version can read.
-struct Readable {
-    log_id: LogId,
-    content: Content,
-    responder: Option<ApplyResponder<Types>>,
-}
-
-impl Readable {
-    /// After a comparison, the digest of the state is taken. After a raise of the level, this version may be too old to read the
-    /// next entry, and must say so first.
-    fn ends_group(&self) -> bool {
-        matches!(&self.content, Content::Command(it) if it.body == Body::Compare || it.raises_to().is_some())
-    }
-}
-
-enum Content {
-    Blank,
-    Membership(StoredMembership),
-    Command(Box<Command>),
-}
-
-/// A node that cannot read an entry must stop. If it skipped the entry, its state would differ from that of the other nodes.
-fn read((entry, responder): EntryResponder<Types>) -> io::Result<Readable> {
-    let log_id = entry.log_id;
-    let content = match entry.payload {
-        Payload::Blank => Content::Blank,
-        Payload::Membership(membership) => {
-            Content::Membership(StoredMembership::new(Some(log_id), membership))
-        }
-        Payload::Normal(proposal) => {
-            let command = Command::decode(&proposal.0.0)
-                .map_err(|e| io::Error::other(format!("entry {} of the log: {e}", log_id.index)))?;
-            Content::Command(Box::new(command))
-        }
-    };
-    Ok(Readable {
-        log_id,
-        content,
-        responder,
-    })
-}
-
 impl RaftStateMachine<Types> for StateMachine {
     type SnapshotData = SnapshotData;
     type SnapshotBuilder = SnapshotBuilder;
@@ -314,20 +266,18 @@ impl RaftStateMachine<Types> for StateMachine {
         Ok((place.applied, place.membership.clone()))
     }
 
-    async fn apply<S>(&mut self, entries: S) -> io::Result<()>
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
         S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + OptionalSend,
     {
-        let mut chunks = entries.ready_chunks(APPLY_ENTRIES_MAX);
-        while let Some(chunk) = chunks.next().await {
-            let (count, mut group) = (chunk.len(), Vec::new());
-            for (number, entry) in (1..).zip(chunk) {
-                let entry = read(entry?)?;
-                let ends = entry.ends_group() || number == count;
-                group.push(entry);
-                if ends {
-                    self.apply_group(std::mem::take(&mut group))?;
-                }
+        // Raft must go on while this waits for readers of the state, or for the disk.
+        leave().await;
+        while let Some(next) = entries.next().await {
+            let (entry, responder) = next?;
+            let outcome = self.0.apply(entry)?;
+            if let Some(responder) = responder {
+                let bytes = outcome.map_or_else(Vec::new, |outcome| outcome.encode());
+                responder.send(Applied(Opaque::from(bytes)));
             }
         }
         Ok(())
@@ -343,6 +293,7 @@ impl RaftStateMachine<Types> for StateMachine {
         meta: &SnapshotMeta,
         snapshot: SnapshotData,
     ) -> io::Result<()> {
+        leave().await;
         let installed = self.0.install(meta, snapshot).await;
         installed.map_err(io::Error::other)
     }

@@ -5,17 +5,19 @@
 //! - `indexed`: the first tile of the index (u64), and the tile after its last (u64).
 //! - `keyring/` ‖ name ‖ `/` ‖ segment (u64): 32 bytes, with one bit for each tile of the segment, the lowest bit first.
 
+use super::open_tile::TileBytes;
 use super::proof::SEGMENT_TILES;
 use super::rows::reach;
 use super::runs::Run;
 use super::segments::{TILE_LEAVES, row};
 use super::{Machine, StateMachine, corrupt};
-use conclave_core::audit::TILE_LEVEL;
+use crate::limits::UNINDEXED_TILES_MAX;
+use conclave_core::audit::{RunItem, TILE_LEVEL};
 use conclave_core::{AuditSequence, Feature, Table};
 use conclave_env::blocking::block_in_place;
 use conclave_env::{Batch, Rows, StoreError};
 use prost::Message as _;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::Included;
 use std::ops::Range;
 
@@ -122,30 +124,51 @@ impl StateMachine {
 
     /// The tiles are in one segment.
     fn keyrings_in(&self, tiles: Range<u64>) -> Result<BTreeMap<String, TileSet>, StoreError> {
-        let (mut found, mut names) = (BTreeMap::<String, TileSet>::new(), Names::default());
+        let mut found = BTreeMap::<String, TileSet>::new();
         for tile in tiles {
-            let leaves = self.leaves(AuditSequence(tile << TILE_LEVEL), TILE_LEAVES)?;
-            // After a fault, the state may be ahead of its rows.
-            if leaves.len() < TILE_LEAVES {
-                return Err(corrupt(&format!(
-                    "tile {tile} of the audit log is too short"
-                )));
-            }
+            let known = self.0.unindexed.lock().remove(&tile);
             let (byte, bit) = bit_of(tile);
-            for (_, leaf) in &leaves {
-                for keyring in names.keyrings_of(leaf) {
-                    match found.get_mut(keyring) {
-                        Some(set) => set[byte] |= bit,
-                        None => found.entry(keyring.to_owned()).or_default()[byte] |= bit,
-                    }
-                }
+            for keyring in known.map_or_else(|| self.read_keyrings(tile), Ok)? {
+                found.entry(keyring).or_default()[byte] |= bit;
             }
         }
         Ok(found)
     }
+
+    fn read_keyrings(&self, tile: u64) -> Result<BTreeSet<String>, StoreError> {
+        let leaves = self.leaves(AuditSequence(tile << TILE_LEVEL), TILE_LEAVES)?;
+        // After a fault, the state may be ahead of its rows.
+        if leaves.len() < TILE_LEAVES {
+            let what = format!("tile {tile} of the audit log is too short");
+            return Err(corrupt(&what));
+        }
+        Ok(keyrings_of(leaves.iter().map(|(_, leaf)| leaf.as_slice())))
+    }
+}
+
+fn keyrings_of<'a>(leaves: impl Iterator<Item = &'a [u8]>) -> BTreeSet<String> {
+    let (mut found, mut names) = (BTreeSet::new(), Names::default());
+    for leaf in leaves {
+        for keyring in names.keyrings_of(leaf) {
+            if !found.contains(keyring) {
+                found.insert(keyring.to_owned());
+            }
+        }
+    }
+    found
 }
 
 impl Machine {
+    /// Saves the index the reading and hashing of a tile that is still in memory.
+    pub(super) fn note_keyrings(&self, (tile, bytes): &TileBytes) {
+        let keyrings = keyrings_of(RunItem::all(bytes).map(|it| it.value));
+        let mut unindexed = self.unindexed.lock();
+        unindexed.insert(*tile, keyrings);
+        if unindexed.len() > UNINDEXED_TILES_MAX {
+            unindexed.pop_first();
+        }
+    }
+
     /// Any tile outside the index may have records about the keyring.
     fn first_tile_about(&self, keyring: &str, from: u64) -> Result<u64, StoreError> {
         let (slot, _unchanged) = (&*self.slot, self.keyring_index.read());

@@ -6,6 +6,7 @@ mod export;
 pub(crate) mod format;
 mod history;
 mod keyrings;
+mod open_tile;
 mod proof;
 mod restore;
 mod rows;
@@ -22,13 +23,14 @@ use conclave_core::audit::{Hash, Subtree};
 use conclave_core::members::Members;
 use conclave_core::{Level, LogIndex, NodeId, Revision, State, Table, Verify};
 use conclave_env::{Archive, Database, StoreError};
+use open_tile::OpenTile;
 use parking_lot::{Mutex, RwLock};
 use rows::Position;
 use sending::Sending;
 use snapshot::Held;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 use tokio::sync::watch;
 
 pub use export::Export;
@@ -53,9 +55,17 @@ struct Machine {
     newest: Level,
     verify: Verify,
     slot: Arc<StoreSlot>,
+    /// Held while an entry is applied. `None` until it is read from the rows, and while a snapshot arrives.
+    open_tile: Mutex<Option<OpenTile>>,
     state: RwLock<State>,
     /// Whether the state has a protection period.
     is_protected: AtomicBool,
+    /// The number of the state's level.
+    level: AtomicU32,
+    /// How many tiles had moved when the files of [`Table::Audit`] were last rewritten.
+    cleared_tiles: AtomicU64,
+    /// The keyrings in the newest tiles, until the index has them.
+    unindexed: Mutex<BTreeMap<u64, BTreeSet<String>>>,
     place: Mutex<Position>,
     /// The newest snapshot that other nodes may get.
     held: Mutex<Option<Held>>,

@@ -1,14 +1,15 @@
 //! Converts between the state and the rows of the database.
 
 use super::corrupt;
-use super::runs::Runs;
+use super::open_tile::{OpenTile, TileBytes};
+use super::runs::{Run, put_personal_data, put_runs};
 use crate::codec;
 use crate::error::RaftError;
 use crate::level::TooOld;
 use crate::limits::SCAN_ROWS;
 use crate::types::{LogId, StoredMembership};
-use conclave_core::audit::{Archived, Reach};
-use conclave_core::{Later, Level, Revision, RowChange, State, Table};
+use conclave_core::audit::{Archived, Reach, forgotten_by};
+use conclave_core::{AuditSequence, Changes, Later, Level, Revision, RowChange, State, Table};
 use conclave_env::{Batch, Rows, StoreError};
 use serde::{Deserialize, Serialize};
 use std::ops::Bound::{Excluded, Included, Unbounded};
@@ -27,25 +28,51 @@ pub(super) struct Position {
     pub(super) later: Later<()>,
 }
 
+/// Without an open tile, all leaves become rows. Also returns the tiles that the batch completes.
 pub(super) fn batch(
     stored: &dyn Rows,
-    changes: Vec<RowChange>,
+    changes: Changes,
     place: &Position,
-) -> Result<Batch, StoreError> {
-    let mut batch = Batch::new();
-    let (mut leaves, mut personal) = (Runs::of(Table::Audit), Runs::of(Table::PersonalData));
-    for RowChange { table, key, value } in changes {
+    open_tile: Option<&mut OpenTile>,
+) -> Result<(Batch, Vec<TileBytes>), StoreError> {
+    let (mut batch, mut marks, mut tiles) = (Batch::new(), Run::new(), Vec::new());
+    for RowChange { table, key, value } in changes.others {
         match value {
-            Some(value) if table == Table::Audit => leaves.set(stored, &key, value)?,
-            Some(value) if table == Table::PersonalData => personal.set(stored, &key, value)?,
+            Some(mark) if table == Table::PersonalData => marks.push((record_of(&key), mark)),
             Some(value) => batch.put(table.name(), key, value),
             None => batch.delete(table.name(), key),
         }
     }
-    leaves.write(&mut batch);
-    personal.write(&mut batch);
+    let leaves = changes.leaves.into_bytes();
+    match open_tile {
+        Some(tile) => tiles = tile.add(&leaves, &mut batch),
+        None => drop(put_runs(&mut batch, Table::Audit, &leaves)),
+    }
+    put_personal_data((&mut batch, stored), changes.personal_data, marks)?;
     batch.put(Table::Meta.name(), PLACE_ROW, codec::encode(place));
-    Ok(batch)
+    Ok((batch, tiles))
+}
+
+/// The reverse of [`State::take_changes`]. The records of the audit log must be new, and in order.
+pub(super) fn in_runs(changes: Vec<RowChange>) -> Changes {
+    let mut all = Changes::default();
+    for change in changes {
+        match (change.table, &change.value) {
+            (Table::Audit, Some(leaf)) => all.leaves.push(record_of(&change.key), leaf),
+            (Table::PersonalData, Some(data)) if forgotten_by(data).is_none() => {
+                all.personal_data.push(record_of(&change.key), data);
+            }
+            _ => all.others.push(change),
+        }
+    }
+    all
+}
+
+fn record_of(row: &[u8]) -> AuditSequence {
+    let number = row
+        .try_into()
+        .expect("the state names these rows by record");
+    AuditSequence(u64::from_be_bytes(number))
 }
 
 pub(super) fn load_place(rows: &dyn Rows) -> Result<Position, StoreError> {

@@ -6,7 +6,7 @@
 
 use super::corrupt;
 use crate::limits::{RUN_BYTES, RUNS_AT_ONCE};
-use conclave_core::audit::forgotten_by;
+use conclave_core::audit::{EncodedRun, RunItem};
 use conclave_core::{AuditSequence, Table};
 use conclave_env::{Batch, Rows, StoreError};
 use std::collections::BTreeMap;
@@ -15,63 +15,49 @@ use std::ops::Bound::{Included, Unbounded};
 /// Values by record, sorted.
 pub type Run = Vec<(AuditSequence, Vec<u8>)>;
 
-/// Collects the changes of one table for one batch.
-pub(super) struct Runs {
-    table: Table,
-    /// Records behind the last stored run.
-    new: Run,
-    /// Stored runs in which personal data is forgotten, by their last record.
-    changed: BTreeMap<AuditSequence, Run>,
+/// Puts a run of new records into rows of limited length. Returns the last record of each row.
+pub(super) fn put_runs(batch: &mut Batch, table: Table, mut run: &[u8]) -> Vec<AuditSequence> {
+    let (mut rows, mut bytes) = (Vec::new(), 0);
+    for item in RunItem::all(run) {
+        bytes += item.encoded.len();
+        if bytes >= RUN_BYTES || bytes == run.len() {
+            let row;
+            (row, run) = run.split_at(std::mem::take(&mut bytes));
+            batch.put(table.name(), item.record.0.to_be_bytes(), row);
+            rows.push(item.record);
+        }
+    }
+    rows
 }
 
-impl Runs {
-    pub(super) fn of(table: Table) -> Self {
-        Self {
-            table,
-            new: Run::new(),
-            changed: BTreeMap::new(),
+/// Puts the personal data of new records into rows. Each of the `marks` says that the data of a record is forgotten, and takes its place.
+/// That record can be a stored one, or a new one, and need not have had any data.
+pub(super) fn put_personal_data(
+    (batch, stored): (&mut Batch, &dyn Rows),
+    new: EncodedRun,
+    marks: Run,
+) -> Result<(), StoreError> {
+    let (table, mut new) = (Table::PersonalData, new.into_bytes());
+    if !marks.is_empty() {
+        let mut unstored = decode_run(&new).expect("the state has made it");
+        let mut changed = BTreeMap::new();
+        for (record, mark) in marks {
+            let run = match scan(stored, table, record, 1)?.pop() {
+                Some((last, found)) => changed.entry(last).or_insert(found),
+                None => &mut unstored,
+            };
+            match run.binary_search_by_key(&record, |(it, _)| *it) {
+                Ok(place) => run[place].1 = mark,
+                Err(place) => run.insert(place, (record, mark)),
+            }
         }
+        for (last, run) in changed {
+            batch.put(table.name(), last.0.to_be_bytes(), encode_run(&run));
+        }
+        new = encode_run(&unstored);
     }
-
-    /// `key` and `value` are a row as the state makes it.
-    pub(super) fn set(
-        &mut self,
-        stored: &dyn Rows,
-        key: &[u8],
-        value: Vec<u8>,
-    ) -> Result<(), StoreError> {
-        let key = key
-            .try_into()
-            .expect("the state names these rows by record");
-        let record = AuditSequence(u64::from_be_bytes(key));
-        let mut run = &mut self.new;
-        // Only forgetting changes a record that is already stored.
-        if forgotten_by(&value).is_some()
-            && let Some((last, found)) = scan(stored, self.table, record, 1)?.pop()
-        {
-            run = self.changed.entry(last).or_insert(found);
-        }
-        match run.binary_search_by_key(&record, |(it, _)| *it) {
-            Ok(place) => run[place].1 = value,
-            Err(place) => run.insert(place, (record, value)),
-        }
-        Ok(())
-    }
-
-    pub(super) fn write(self, batch: &mut Batch) {
-        let mut bytes = 0;
-        let is_full = |(_, value): &(_, Vec<u8>)| {
-            bytes += value.len();
-            let is_full = bytes >= RUN_BYTES;
-            bytes = if is_full { 0 } else { bytes };
-            is_full
-        };
-        let changed = self.changed.values().map(Vec::as_slice);
-        for run in changed.chain(self.new.split_inclusive(is_full)) {
-            let (last, _) = run.last().expect("no run is empty");
-            batch.put(self.table.name(), last.0.to_be_bytes(), encode_run(run));
-        }
-    }
+    put_runs(batch, table, &new);
+    Ok(())
 }
 
 /// The values of at most `limit` records from `start` on.
@@ -94,7 +80,7 @@ pub(super) fn read(
 }
 
 /// Runs with their last records.
-fn scan(
+pub(super) fn scan(
     rows: &dyn Rows,
     table: Table,
     from: AuditSequence,
@@ -120,29 +106,23 @@ fn scan(
     runs.collect::<Option<_>>().ok_or_else(damaged)
 }
 
-/// For each record: its number in 8 bytes, the length of its value in 4 bytes, and the value. Numbers are big endian.
+/// The bytes of an [`EncodedRun`].
 pub fn encode_run(run: &[(AuditSequence, Vec<u8>)]) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(run.iter().map(|(_, value)| 12 + value.len()).sum());
+    let mut encoded = EncodedRun::default();
     for (record, value) in run {
-        let length = u32::try_from(value.len()).expect("a record is much shorter than 4 GiB");
-        bytes.extend_from_slice(&record.0.to_be_bytes());
-        bytes.extend_from_slice(&length.to_be_bytes());
-        bytes.extend_from_slice(value);
+        encoded.push(*record, value);
     }
-    bytes
+    encoded.into_bytes()
 }
 
 /// `None` if the bytes are cut, or the records are not in order.
-pub fn decode_run(mut bytes: &[u8]) -> Option<Run> {
-    let mut run = Run::new();
-    while !bytes.is_empty() {
-        let (record, rest) = bytes.split_first_chunk()?;
-        let (length, rest) = rest.split_first_chunk()?;
-        let (value, rest) = rest.split_at_checked(u32::from_be_bytes(*length).try_into().ok()?)?;
-        run.push((AuditSequence(u64::from_be_bytes(*record)), value.to_vec()));
-        bytes = rest;
+pub fn decode_run(bytes: &[u8]) -> Option<Run> {
+    let (mut run, mut read) = (Run::new(), 0);
+    for item in RunItem::all(bytes) {
+        run.push((item.record, item.value.to_vec()));
+        read += item.encoded.len();
     }
-    run.is_sorted_by(|a, b| a.0 < b.0).then_some(run)
+    (read == bytes.len() && run.is_sorted_by(|a, b| a.0 < b.0)).then_some(run)
 }
 
 #[cfg(test)]
@@ -169,12 +149,16 @@ mod tests {
             ];
             size += count;
             let forgotten = forgotten.into_iter().filter(|record| *record < size);
-            let (mut runs, mut batch) = (Runs::of(table), Batch::new());
-            for (record, value) in new.chain(forgotten.map(|record| (record, vec![0; 9]))) {
-                single.insert(AuditSequence(record), value.clone());
-                runs.set(&*slot, &record.to_be_bytes(), value).unwrap();
+            let (mut run, mut batch) = (EncodedRun::default(), Batch::new());
+            for (record, value) in new {
+                run.push(AuditSequence(record), &value);
+                single.insert(AuditSequence(record), value);
             }
-            runs.write(&mut batch);
+            let marks: Run = forgotten
+                .map(|it| (AuditSequence(it), vec![0; 9]))
+                .collect();
+            single.extend(marks.clone());
+            put_personal_data((&mut batch, &*slot), run, marks).unwrap();
             slot.with(|store| store.write(batch)).unwrap();
         }
         for (start, limit) in

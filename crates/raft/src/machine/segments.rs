@@ -1,8 +1,9 @@
-//! Keeps the older leaves of the audit log in segments, outside the database and its snapshots (docs/adr/0028).
+//! Keeps the complete tiles of the audit log in segments, outside the database and its snapshots (docs/adr/0028).
 //!
 //! A segment is a row of tiles, and has the same bytes on all nodes. So writing a tile again does no harm. The database says
 //! where each tile ends, and has its root.
 
+use super::open_tile::OpenTile;
 use super::proof::SEGMENT_TILES;
 use super::rows::reach;
 use super::runs::{self, Run, decode_run, encode_run};
@@ -13,8 +14,10 @@ use conclave_core::audit::{Hash, Subtree, TILE_LEVEL, leaf_hash, root_over};
 use conclave_core::{AuditSequence, Table};
 use conclave_env::blocking::block_in_place;
 use conclave_env::{Batch, Rows, StoreError};
+use parking_lot::MutexGuard;
 use std::ops::Bound::Included;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use tokio::sync::watch;
 
 pub(super) const TILE_LEAVES: usize = 1 << TILE_LEVEL;
@@ -86,6 +89,12 @@ pub(super) fn begin_at(slot: &StoreSlot, record: u64) -> Result<(), StoreError> 
     slot.with(|store| store.write(batch))
 }
 
+/// Notes that a tile is the last one in the segments, and where it ends there.
+pub(super) fn note_end(batch: &mut Batch, index: u64, end: u64) {
+    batch.put(Table::Tiles.name(), index.to_be_bytes(), end.to_be_bytes());
+    batch.put(Table::Tiles.name(), COUNT_ROW, (index + 1).to_be_bytes());
+}
+
 /// Moves the complete tiles among the first `size` records out of the database.
 pub(super) fn move_tiles(slot: &StoreSlot, size: u64) -> Result<(), StoreError> {
     let due: Vec<u64> = (count(slot)?..size >> TILE_LEVEL).collect();
@@ -108,16 +117,11 @@ pub(super) fn move_tiles(slot: &StoreSlot, size: u64) -> Result<(), StoreError> 
                 return Err(lost(index));
             }
             start += bytes.len() as u64;
-            batch.put(
-                Table::Tiles.name(),
-                index.to_be_bytes(),
-                start.to_be_bytes(),
-            );
+            note_end(&mut batch, index, start);
         }
         slot.with(|store| store.sync_segment(tiles[0] / SEGMENT_TILES))?;
 
         let moved = tiles[0] + tiles.len() as u64;
-        batch.put(Table::Tiles.name(), COUNT_ROW, moved.to_be_bytes());
         batch.delete_range(
             Table::Audit.name(),
             [0; 8],
@@ -129,16 +133,25 @@ pub(super) fn move_tiles(slot: &StoreSlot, size: u64) -> Result<(), StoreError> 
 }
 
 impl Machine {
-    /// The caller holds `taking`.
-    pub(super) async fn move_leaves(&self) -> Result<(), StoreError> {
-        // The tiles of an arriving snapshot are written to the same places.
-        if self.arriving.try_lock().is_err() {
-            return Ok(());
-        }
-        let size = self.state.read().audit().size();
+    /// Has the tile unless a snapshot is arriving, whose tiles are written to the same places. Nothing is applied while the caller holds it.
+    pub(super) fn lock_open_tile(&self) -> Result<MutexGuard<'_, Option<OpenTile>>, StoreError> {
+        let mut tile = self.open_tile.lock();
         // After a fault, the state may be ahead of its rows.
-        if !self.slot.has_failed() && count(&*self.slot)? < size >> TILE_LEVEL {
-            block_in_place(|| move_tiles(&self.slot, size))?;
+        if self.arriving.try_lock().is_err() || self.slot.has_failed() {
+            *tile = None;
+        } else if tile.is_none() {
+            let size = self.state.read().audit().size();
+            let loaded = OpenTile::load(&self.slot, size);
+            *tile = Some(loaded.inspect_err(|error| self.slot.note(error))?);
+        }
+        Ok(tile)
+    }
+
+    /// Moves all complete tiles, and drops what their rows have left in the files. The caller holds `taking`.
+    pub(super) async fn move_leaves(&self) -> Result<(), StoreError> {
+        drop(self.lock_open_tile()?);
+        let moved = count(&*self.slot)?;
+        if self.cleared_tiles.swap(moved, Ordering::Relaxed) != moved {
             self.slot.erase(Table::Audit.name()).await?;
         }
         Ok(())
@@ -247,9 +260,10 @@ impl StateMachine {
         new.map(|index| Tile::find(&*theirs, index)).collect()
     }
 
-    /// Waits for the snapshot that this node is taking. If the caller holds `arriving`, no leaves move afterwards.
+    /// Waits for the snapshot that this node is taking, and the entry that it is applying. If the caller holds `arriving`, no leaves move afterwards.
     pub(crate) async fn leaves_rest(&self) {
         drop(self.0.taking.lock().await);
+        block_in_place(|| drop(self.0.open_tile.lock()));
     }
 
     /// Changes when a reader finds a damaged segment.
@@ -262,7 +276,7 @@ pub(super) fn count(rows: &dyn Rows) -> Result<u64, StoreError> {
     Ok(row(rows, Table::Tiles, COUNT_ROW)?.map_or(0, u64::from_be_bytes))
 }
 
-fn start_of(rows: &dyn Rows, index: u64) -> Result<u64, StoreError> {
+pub(super) fn start_of(rows: &dyn Rows, index: u64) -> Result<u64, StoreError> {
     if index.is_multiple_of(SEGMENT_TILES) {
         Ok(0)
     } else {
@@ -295,6 +309,6 @@ pub(super) fn row<const N: usize>(
     Ok(found.and_then(|(_, value)| value.try_into().ok()))
 }
 
-fn lost(index: u64) -> StoreError {
+pub(super) fn lost(index: u64) -> StoreError {
     corrupt(&format!("tile {index} of the audit log"))
 }

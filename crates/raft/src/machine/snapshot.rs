@@ -12,6 +12,7 @@ use crate::types::{LogId, SnapshotMeta, Types, is_possible};
 use conclave_core::{Clocks, LogIndex, Revision, State, Table};
 use conclave_env::blocking::block_in_place;
 use conclave_env::store::Checkpoint;
+use conclave_env::task_group::leave;
 use conclave_env::{Rows, Store, StoreError};
 use openraft::storage::{RaftSnapshotBuilder, Snapshot};
 use openraft::type_config::alias::SnapshotOf;
@@ -283,6 +284,7 @@ impl Machine {
             Some(loaded) => *loaded,
             None => self.load(&checkpoint.name, meta.last_log_id)?.0,
         };
+        *self.open_tile.lock() = None;
         self.slot.with(|store| store.install(&checkpoint.name))?;
         {
             let mut current = self.state.write();
@@ -416,6 +418,7 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
     type SnapshotData = SnapshotData;
 
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<Types, SnapshotData>> {
+        leave().await;
         let taken = self.0.take_snapshot().await;
         taken
             .inspect_err(|error| self.0.slot.note(error))

@@ -119,6 +119,9 @@ where
             let has_room = self.under_way.len() < APPENDS_IN_FLIGHT_MAX;
             let hold = self.held.as_ref().map(|(_, until)| *until);
             if self.requests.is_done() && deadline.is_none() && hold.is_none() {
+                if let Some(last) = &self.peer.last_stream {
+                    *last.lock() = self.outgoing.take();
+                }
                 return None;
             }
             let end = deadline.unwrap_or_else(|| Instant::now() + STREAM_IDLE_MAX);
@@ -201,6 +204,12 @@ where
     }
 
     async fn open(&mut self, first: AppendEntriesRequest<Types>) -> Result<(), RPCError<Types>> {
+        let last = (self.peer.last_stream.as_ref()).and_then(|it| it.lock().take());
+        self.outgoing = last.and_then(|mut it| it.can_go_on().then_some(it));
+        if self.outgoing.is_some() {
+            self.send(&first);
+            return Ok(());
+        }
         let frame = self.enter(&first);
         let deadline = self.under_way.front().map(UnderWay::deadline);
         let opening = AppendStream::open(&self.peer.dialer, &self.peer.to, frame);

@@ -2,12 +2,13 @@
 
 use super::peer::Destination;
 use crate::dialer::{Dialer, Line};
-use crate::limits::APPENDS_IN_FLIGHT_MAX;
+use crate::limits::{APPENDS_IN_FLIGHT_MAX, STREAM_IDLE_MAX};
 use conclave_core::NodeId;
 use conclave_proto::peer::v1::Frame;
-use futures::StreamExt as _;
+use futures::{FutureExt as _, StreamExt as _};
 use std::sync::Arc;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
@@ -17,6 +18,7 @@ pub(super) struct AppendStream {
     frames: mpsc::Sender<Frame>,
     replies: Streaming<Frame>,
     line: Line,
+    opened_at: Instant,
 }
 
 impl AppendStream {
@@ -36,7 +38,13 @@ impl AppendStream {
             frames,
             replies: replies.into_inner(),
             line,
+            opened_at: Instant::now(),
         })
+    }
+
+    /// Whether a stream on which all is answered may carry the next heartbeat. An old one may lead to an address that is outdated.
+    pub(super) fn can_go_on(&mut self) -> bool {
+        self.opened_at.elapsed() < STREAM_IDLE_MAX && self.reply().now_or_never().is_none()
     }
 
     /// At most [`APPENDS_IN_FLIGHT_MAX`] appends may be without an answer. If the stream has ended, [`Self::reply`] shows it.

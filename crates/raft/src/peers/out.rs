@@ -56,6 +56,14 @@ impl RaftNetworkFactory<Types> for Peers {
                 roster: Arc::clone(&self.roster),
                 logged: node.peer.clone(),
             },
+            last_stream: None,
+        }
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, node: &Member) -> Peer {
+        Peer {
+            last_stream: Some(Arc::default()),
+            ..self.new_client(target, node).await
         }
     }
 }
@@ -179,6 +187,7 @@ impl RaftNetworkV2<Types> for Peer {
         // limit here.
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        conclave_env::task_group::leave().await;
         let (term, last) = (vote.leader_id.term, snapshot.meta.last_log_id);
         let sending = transfer::send(&self.dialer, &self.to, &self.machine, vote, snapshot);
         match select(pin!(cancel), pin!(sending)).await {

@@ -1,5 +1,6 @@
 //! Another node, as the calls to it see it, and the errors of these calls.
 
+use super::append_stream::AppendStream;
 use super::{Spares, quote};
 use crate::codec::{DecodeError, FORMAT};
 use crate::dialer::Dialer;
@@ -11,6 +12,7 @@ use conclave_core::NodeId;
 use conclave_proto::peer::v1::{Frame, Kind};
 use openraft::AnyError;
 use openraft::errors::{NetworkError, RPCError, Unreachable};
+use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::Status;
@@ -22,6 +24,9 @@ pub(crate) struct Peer {
     pub(super) validator: Arc<Validator>,
     pub(super) spares: Arc<Spares>,
     pub(super) to: Destination,
+    /// Only for heartbeats: the stream of the last one. Each read that must be current costs a heartbeat, and a new stream would
+    /// double that cost.
+    pub(super) last_stream: Option<Arc<Mutex<Option<AppendStream>>>>,
 }
 
 #[derive(Clone)]

@@ -37,6 +37,7 @@ use crate::validation::Validator;
 use conclave_core::{Command, Level, LogIndex, NodeId, Outcome, State, TimeMs};
 use conclave_env::Env;
 use conclave_proto::peer::v1::peer_service_server::PeerServiceServer;
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
@@ -111,15 +112,19 @@ impl Core {
         self.raft.data_metrics().borrow_watched().local_committed
     }
 
-    fn spawn_tasks(self: &Arc<Self>, log: LogStore, on_disk: Option<LogIndex>) {
+    fn spawn_tasks(self: &Arc<Self>, env: &Env, log: LogStore, on_disk: Option<LogIndex>) {
         let Self { raft, roster, .. } = &**self;
         let mut tasks = self.tasks.lock();
-        tasks.spawn(status::publish(
+        let (publish, publishing) = status::publish(
             raft.metrics(),
             raft.server_metrics(),
             self.fault.clone(),
             Arc::clone(&self.status),
-        ));
+        )
+        .remote_handle();
+        // Each append wakes it.
+        env.commit_path.spawn(publish);
+        tasks.spawn(publishing);
         tasks.spawn(Arc::clone(&self.time).keep(Arc::clone(&self.dialer), Arc::clone(roster)));
         tasks.spawn(
             Purger::new(
@@ -130,8 +135,8 @@ impl Core {
             )
             .run(),
         );
-        tasks
-            .spawn(Reconciler::new(raft.clone(), Arc::clone(roster), self.config.patience()).run());
+        let reconciler = Reconciler::new(raft.clone(), Arc::clone(roster), self.config.patience());
+        tasks.spawn(reconciler.run(self.status.subscribe()));
         tasks.spawn(agreement::keep(self, on_disk));
         tasks.spawn(scrub(self));
         tasks.spawn(vacancy::watch(self));
@@ -197,17 +202,14 @@ impl Replica {
     async fn launch(env: &Env, config: ReplicaConfig) -> Result<Self, RaftError> {
         let fault = Fault::none();
         let log = open_log(env, &config, &fault).await?;
-        let log_store = LogStore::load(Arc::clone(&log), config.keep_log_bytes / KEPT_LOG_PARTS)?;
+        let mark_bytes = config.keep_log_bytes / KEPT_LOG_PARTS;
+        let log_store = LogStore::load(config.node, Arc::clone(&log), mark_bytes)?;
         let state = StoreSlot::open(&*env.storage, STATE, fault.clone())?;
         let machine = StateMachine::load(state, config.level, config.verify, env.archive.clone())?;
         machine.check_reaches(log_store.purged())?;
         let on_disk = log_store.last();
         let roster = Arc::new(Roster::new(&config, machine.members()));
-        let dialer = Arc::new(Dialer::new(
-            Arc::clone(&env.network),
-            Arc::clone(&roster),
-            &config,
-        ));
+        let dialer = Arc::new(Dialer::new(env, Arc::clone(&roster), &config));
         let time = Arc::new(AgreedTime::new(
             Arc::clone(&env.clock),
             roster.others().is_empty(),
@@ -222,7 +224,8 @@ impl Replica {
             spares: Arc::clone(&spares),
         };
 
-        let raft = start_openraft(&config, peers, log_store.clone(), &fault).await?;
+        let starting = start_openraft(&config, peers, log_store.clone(), &fault);
+        let raft = env.commit_path.scope(starting).await?;
         let now = ReplicaStatus::of(&raft.metrics().borrow_watched(), None);
         let status = Arc::new(watch::Sender::new(now));
         let core = Arc::new(Core {
@@ -248,7 +251,7 @@ impl Replica {
             roster,
             status,
         });
-        core.spawn_tasks(log_store, on_disk);
+        core.spawn_tasks(env, log_store, on_disk);
         let replica = Self(core);
         replica.load_addresses()?;
         let keep_rollbacks = rollbacks::load(&replica)?;
@@ -490,7 +493,7 @@ impl Core {
     /// Refuses a command that a member may not be able to read or to apply. Otherwise this member would stop.
     pub(crate) fn check_level(&self, command: &Command) -> Result<(), String> {
         let needs = command.since();
-        if needs > Level::FIRST && needs > self.machine.with_state(State::level) {
+        if needs > Level::FIRST && needs > self.machine.level() {
             return Err(format!("the cluster has not reached level {needs}"));
         }
         let Some(to) = command.raises_to() else {

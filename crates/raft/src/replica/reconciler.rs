@@ -7,6 +7,7 @@ use crate::limits::{
 use crate::machine::Raft;
 use crate::patience::Patience;
 use crate::roster::Roster;
+use crate::status::ReplicaStatus;
 use crate::types::{Types, index, membership};
 use conclave_core::members::{Goal, Members, Step};
 use conclave_core::{NodeId, Revision};
@@ -15,6 +16,7 @@ use openraft::raft::Precondition;
 use openraft::{ChangeMembers, Instant as _, RaftMetrics, ServerState};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 type Metrics = RaftMetrics<Types>;
@@ -47,13 +49,13 @@ impl Reconciler {
         }
     }
 
-    pub(crate) async fn run(mut self) {
-        let mut roles = self.raft.server_metrics();
+    pub(crate) async fn run(mut self, mut status: watch::Receiver<ReplicaStatus>) {
+        let roles = self.raft.server_metrics();
         loop {
             if roles.borrow_watched().state == ServerState::Leader {
                 self.look().await;
                 sleep(RECONCILER_INTERVAL).await;
-            } else if roles.changed().await.is_ok() {
+            } else if status.changed().await.is_ok() {
                 self = Self::new(self.raft, self.roster, self.patience);
             } else {
                 return;

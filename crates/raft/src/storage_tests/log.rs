@@ -159,7 +159,7 @@ async fn lives(seed: u64) {
     let mut term = 1;
     for life in 0..4 {
         let log = JournalSlot::open(&storage, LOG, Fault::none()).unwrap();
-        let mut log = LogStore::load(log, 500).unwrap();
+        let mut log = LogStore::load(conclave_core::NodeId(1), log, 500).unwrap();
         let found = Model::read(&mut log).await;
         assert!(
             known[at_least..].contains(&found),
@@ -206,7 +206,7 @@ async fn a_failed_sync_is_reported_and_ends_the_replica() {
     let storage = MemStorage::new();
     let fault = Fault::none();
     let slot = JournalSlot::open(&storage, LOG, fault.clone()).unwrap();
-    let mut log = LogStore::load(slot, 500).unwrap();
+    let mut log = LogStore::load(conclave_core::NodeId(1), slot, 500).unwrap();
     storage.fail_writes(Some(StoreError::NoSpace { path: "log".into() }));
     assert!(log.save_vote(&Vote::new(1, 1)).await.is_err());
     assert!(fault.get().unwrap().contains("no space left"));
@@ -219,14 +219,14 @@ async fn the_length_of_the_log_is_known_after_many_short_lives() {
     let storage = MemStorage::new();
     for index in 0..50 {
         let slot = JournalSlot::open(&storage, LOG, Fault::none()).unwrap();
-        let mut log = LogStore::load(slot, 500).unwrap();
+        let mut log = LogStore::load(conclave_core::NodeId(1), slot, 500).unwrap();
         let (done, flushed) = Types::oneshot();
         let new = [entry(1, index, vec![7; 100])];
         log.append(new, IOFlushed::signal(done)).await.unwrap();
         flushed.await.unwrap().unwrap();
     }
     let slot = JournalSlot::open(&storage, LOG, Fault::none()).unwrap();
-    let log = LogStore::load(slot, 500).unwrap();
+    let log = LogStore::load(conclave_core::NodeId(1), slot, 500).unwrap();
     let far = log.before(49, 1_000);
     assert!(far.is_some(), "5000 bytes count as fewer than 1000");
 }

@@ -22,7 +22,7 @@ fn open(storage: &dyn Storage) -> (LogStore, StateMachine) {
     let log = JournalSlot::open(storage, LOG, fault.clone()).unwrap();
     let state = StoreSlot::open(storage, STATE, fault).unwrap();
     (
-        LogStore::load(log, 500).unwrap(),
+        LogStore::load(conclave_core::NodeId(1), log, 500).unwrap(),
         StateMachine::load(state, Level::NEWEST, no_signatures, None).unwrap(),
     )
 }

@@ -130,18 +130,17 @@ async fn state_after_power_failures_is_that_of_its_applied_index() {
 /// If a node skipped an entry that other nodes apply, its state would differ from theirs.
 #[tokio::test]
 async fn an_entry_that_cannot_be_read_stops_the_node_and_changes_nothing() {
-    let (_, mut machine) = open(&MemStorage::new());
-    apply(&mut machine, 0, 3).await;
-    let before = machine.with_state(State::clone);
     let mut newer = command(4);
     newer[0] += 1;
     for bytes in [newer, vec![1, 0xff], Vec::new()] {
+        let (_, mut machine) = open(&MemStorage::new());
+        apply(&mut machine, 0, 3).await;
         let good = Ok((entry(1, 3, command(3)), None));
         let bad = Ok((entry(1, 4, bytes), None));
         let error = machine.apply(stream::iter([good, bad])).await.unwrap_err();
         assert!(error.to_string().contains("entry 4"), "{error}");
-        assert_eq!(machine.with_state(State::clone), before);
-        assert_eq!(machine.applied_state().await.unwrap().0, Some(log_id(1, 2)));
+        assert_eq!(machine.with_state(State::clone), replayed(Some(3)));
+        assert_eq!(machine.applied_state().await.unwrap().0, Some(log_id(1, 3)));
     }
 }
 

@@ -10,11 +10,15 @@ use crate::limits::{
     GATHER_CALLERS_MIN, GATHER_MAX, GATHER_MIN, GATHER_YIELDS_MAX, GATHERS_SKIPPED_MAX,
     SLOW_COMMIT, SLOW_COMMITS_MIN,
 };
+use conclave_env::task_group::spawn;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use std::future::ready;
 use std::pin::pin;
 use std::time::Duration;
 use tokio::sync::mpsc::{self, error::TrySendError};
-use tokio::task::{JoinError, JoinSet, yield_now};
+use tokio::sync::oneshot::error::RecvError;
+use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until};
 
 /// Items that wait for a batch.
@@ -85,7 +89,7 @@ async fn run<T, F: Future<Output = ()> + Send + 'static>(
     mut items: mpsc::Receiver<Pending<T>>,
     commit: impl Fn(u64, Vec<T>, Instant) -> F,
 ) {
-    let mut batches = JoinSet::new();
+    let mut batches = FuturesUnordered::new();
     let mut company = Company::default();
     let mut number = 0;
     let mut begun = Instant::now();
@@ -94,7 +98,7 @@ async fn run<T, F: Future<Output = ()> + Send + 'static>(
         let first = tokio::select! {
             biased;
             () = ready(()), if left_over.is_some() => left_over.take(),
-            Some(answered) = batches.join_next() => {
+            Some(answered) = batches.next() => {
                 company.note(&answered, items.len());
                 continue;
             }
@@ -111,7 +115,7 @@ async fn run<T, F: Future<Output = ()> + Send + 'static>(
             }
             tokio::select! {
                 biased;
-                Some(answered) = batches.join_next() => {
+                Some(answered) = batches.next() => {
                     filling.take_waiting(&mut items);
                     company.note(&answered, filling.batch.len());
                 }
@@ -128,13 +132,13 @@ async fn run<T, F: Future<Output = ()> + Send + 'static>(
         );
         let committing = commit(number, filling.batch, deadline);
         number += 1;
-        batches.spawn(async move {
+        batches.push(spawn(async move {
             committing.await;
             let took = begun.elapsed();
             Answered { callers, took }
-        });
+        }));
     }
-    while batches.join_next().await.is_some() {}
+    while batches.next().await.is_some() {}
 }
 
 struct Filling<T> {
@@ -216,7 +220,7 @@ struct Company {
 
 impl Company {
     /// Call this when a batch was answered. `waiting` is the number of callers in the queue.
-    fn note(&mut self, answered: &Result<Answered, JoinError>, waiting: usize) {
+    fn note(&mut self, answered: &Result<Answered, RecvError>, waiting: usize) {
         if let Ok(Answered { callers, took }) = answered {
             self.answered(*callers, waiting, *took);
         }

@@ -6,10 +6,12 @@ mod first_certificate;
 mod json;
 mod jwks;
 mod kmip;
+mod peers;
 mod ports;
 mod web;
 
 pub use first_certificate::wait_for_certificate;
+pub(crate) use peers::peers;
 pub use ports::ListenError;
 pub(crate) use ports::{Listeners, Ports};
 
@@ -22,14 +24,12 @@ use crate::limits::{
 use crate::regions::RegionApi;
 use crate::services::{
     AccessApi, AuditApi, CertificateApi, CloudApi, ClusterApi, CryptoApi, CustodyApi, KeyApi,
-    PeerGate, health,
+    health,
 };
 use crate::stopping::stopped;
 use conclave_env::{Incoming, Io};
-use conclave_proto::peer::v1::peer_service_server::PeerServiceServer;
-use conclave_raft::limits::{MESSAGE_BYTES_MAX, PEER_WINDOW_BYTES};
 use dispatcher::Dispatcher;
-use futures::{StreamExt as _, TryStreamExt as _};
+use futures::StreamExt as _;
 use std::convert::identity;
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -37,17 +37,6 @@ use tokio::task::JoinSet;
 use tonic::service::Routes;
 use tonic::transport::Server;
 use tower::layer::layer_fn;
-use tower::layer::util::{Identity, Stack};
-
-fn server(context: &NodeContext) -> Server<Stack<CertifiedLayer, Identity>> {
-    Server::builder()
-        .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
-        .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
-        .http2_max_header_list_size(HEADER_BYTES_MAX)
-        .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS_MAX))
-        .max_concurrent_streams(CALLS_PER_CONNECTION_MAX)
-        .layer(CertifiedLayer(context.env.clock.clone()))
-}
 
 /// All services but that for logins.
 fn services(context: &Arc<NodeContext>) -> Vec<Dispatcher> {
@@ -86,7 +75,13 @@ pub(crate) async fn clients(
             .expect("our own descriptors are well-formed")
     });
     let (intake, incoming) = (context.clone(), watched(context.clone(), incoming));
-    let served = server(&context)
+    let served = Server::builder()
+        .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
+        .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
+        .http2_max_header_list_size(HEADER_BYTES_MAX)
+        .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS_MAX))
+        .max_concurrent_streams(CALLS_PER_CONNECTION_MAX)
+        .layer(CertifiedLayer(context.env.clock.clone()))
         .initial_connection_window_size(WINDOW_BYTES)
         .initial_stream_window_size(WINDOW_BYTES)
         .layer(layer_fn(move |inner| Intake {
@@ -122,18 +117,4 @@ async fn each_connection<F: Future<Output = ()> + Send + 'static>(
     }
     drop(incoming);
     while connections.join_next().await.is_some() {}
-}
-
-/// Serves the other nodes until it is aborted, because their streams never end.
-pub(crate) async fn peers(context: Arc<NodeContext>, incoming: Incoming) {
-    let mut port = server(&context).initial_stream_window_size(PEER_WINDOW_BYTES);
-    let node = context.clone();
-    let incoming = incoming.inspect_ok(move |it| node.observer.note_connection(it.remote()));
-    let service = PeerServiceServer::new(PeerGate(context))
-        .max_decoding_message_size(MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX);
-    let served = port.add_service(service).serve_with_incoming(incoming);
-    if let Err(error) = served.await {
-        tracing::error!(%error, "the peer port failed");
-    }
 }

@@ -213,6 +213,7 @@ impl World {
     pub(crate) async fn run(&mut self) {
         self.starts += 1;
         let env = Env {
+            commit_path: conclave_env::TaskGroup::default(),
             archive: None,
             clock: self.clock.clone(),
             entropy: Arc::new(MemEntropy::new(self.id << 32 | self.starts)),

@@ -17,31 +17,26 @@ mod opening;
 pub(super) mod power;
 mod record;
 mod shared;
+mod syncing;
 mod writer;
 
 use super::Work;
 use super::error::io_error;
 use super::finisher::Finisher;
-use super::syncer::Syncer;
 use conclave_env::store::{Batch, Database, Done, Row, StoreError, Tables, Write};
 use record::Draft;
 use shared::Shared;
 use std::ops::Bound::{self, Included, Unbounded};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use syncing::Syncing;
 
 pub(super) struct Journal {
-    // Dropped first: these threads answer waiting callers, then release the files. `None`: the caller does the work itself.
-    threads: Option<(Syncer, Finisher)>,
+    // Dropped first: their threads answer waiting callers, then release the files.
+    syncing: Syncing,
+    /// `None`: the caller does the work itself.
+    finisher: Option<Finisher>,
     shared: Arc<Shared>,
-    syncs: Arc<AtomicU64>,
-}
-
-fn flush(shared: &Shared, syncs: &AtomicU64) -> Result<(), StoreError> {
-    shared.flush()?;
-    syncs.fetch_add(1, Ordering::Relaxed);
-    Ok(())
 }
 
 impl Journal {
@@ -52,21 +47,19 @@ impl Journal {
         work: Work,
     ) -> Result<Self, StoreError> {
         let shared = Arc::new(opening::open(dir, database, cache, work)?);
-        let syncs = Arc::<AtomicU64>::default();
-        let threads = match work {
-            Work::Threads => {
-                let (shared, syncs) = (Arc::clone(&shared), Arc::clone(&syncs));
-                let syncer = Syncer::start(database.name, move || flush(&shared, &syncs));
-                let syncer = syncer.map_err(|error| io_error(dir, &error))?;
-                Some((syncer, Finisher::default()))
-            }
-            Work::Inline => None,
-        };
+        let syncing = Syncing::start(database.name, &shared, work);
         Ok(Self {
-            threads,
+            syncing: syncing.map_err(|error| io_error(dir, &error))?,
+            finisher: (work == Work::Threads).then(Finisher::default),
             shared,
-            syncs,
         })
+    }
+
+    fn tidy_if_due(&self) {
+        if self.shared.takes_tidying() {
+            // A failure is remembered, and the next write reports it.
+            self.later(Shared::tidy, Box::new(drop));
+        }
     }
 
     /// Runs a long job in the background.
@@ -82,8 +75,8 @@ impl Journal {
             drop(shared);
             done(result);
         };
-        match &self.threads {
-            Some((_, finisher)) => finisher.run(Box::new(job)),
+        match &self.finisher {
+            Some(finisher) => finisher.run(Box::new(job)),
             None => job(),
         }
     }
@@ -116,7 +109,7 @@ impl Tables for Journal {
     fn write(&self, batch: Batch) -> Result<(), StoreError> {
         let frees_space = (batch.writes.iter()).any(|it| matches!(it, Write::DeleteRange { .. }));
         self.shared.push(Draft::of(&batch), frees_space)?;
-        match self.threads {
+        match self.finisher {
             Some(_) => Ok(()),
             // A simulation takes from the files what a power failure would take, and needs the batch there.
             None => self.shared.write_out(),
@@ -124,18 +117,17 @@ impl Tables for Journal {
     }
 
     fn sync(&self, done: Done) {
-        match &self.threads {
-            Some((syncer, _)) => syncer.wait(&self.shared.folder.dir, done),
-            None => done(flush(&self.shared, &self.syncs)),
-        }
-        if self.shared.takes_tidying() {
-            // A failure is remembered, and the next write reports it.
-            self.later(Shared::tidy, Box::new(drop));
-        }
+        self.syncing.sync(done);
+        self.tidy_if_due();
+    }
+
+    fn sync_in_place(&self, done: Done) {
+        self.syncing.sync_in_place(done);
+        self.tidy_if_due();
     }
 
     fn syncs(&self) -> u64 {
-        self.syncs.load(Ordering::Relaxed)
+        self.syncing.count()
     }
 
     fn erase(&self, table: &'static str, done: Done) {

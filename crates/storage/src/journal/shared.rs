@@ -7,7 +7,7 @@ use super::super::watermark::Watermark;
 use super::folder::{self, Folder, WATERMARK, size};
 use super::index::{Entry, Extent, Index};
 use super::record::{Draft, Kind};
-use super::writer::{Unwritten, Writer};
+use super::writer::{Unwritten, Writer, mark};
 use conclave_env::store::{Row, StoreError};
 use parking_lot::{Mutex, RwLock};
 use std::collections::VecDeque;
@@ -15,6 +15,7 @@ use std::fs::File;
 use std::io::ErrorKind;
 use std::ops::Bound::Included;
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The oldest file is removed when at most one in this many of its bytes is in use.
 const USED_ONE_IN: u64 = 8;
@@ -25,6 +26,9 @@ pub(super) struct Shared {
     reading: RwLock<()>,
     writer: Mutex<Writer>,
     memory: Mutex<Memory>,
+    watermark: Mutex<Watermark>,
+    /// The end of the records at the last sync.
+    synced: AtomicU64,
     /// The first failed write. It is final: nobody knows what is on the disk.
     failed: Mutex<Option<StoreError>>,
     pub(super) folder: Folder,
@@ -95,11 +99,13 @@ impl Shared {
             return Err(corrupt(dir, "it is missing"));
         }
         let lock = files::lock(dir)?;
-        let watermark = Watermark::open(&watermark)?;
+        let mut watermark = Watermark::open(&watermark)?;
         let folder = Folder::new(dir, work)?;
-        let (writer, index) = Writer::recover(&folder, watermark)?;
+        let (writer, index) = Writer::recover(&folder, &mut watermark)?;
         Ok(Self {
             reading: RwLock::new(()),
+            synced: writer.end.into(),
+            watermark: Mutex::new(watermark),
             writer: Mutex::new(writer),
             memory: Mutex::new(Memory {
                 index,
@@ -147,11 +153,27 @@ impl Shared {
         })
     }
 
-    /// Makes the earlier batches durable.
-    pub(super) fn flush(&self) -> Result<(), StoreError> {
+    /// Makes the earlier batches durable. Returns where they end.
+    pub(super) fn sync(&self) -> Result<u64, StoreError> {
         self.write_out()?;
-        let mut writer = self.writer.lock();
-        self.writing(|| writer.note_durable())
+        let end = self.writer.lock().end;
+        self.synced.fetch_max(end, Ordering::Relaxed);
+        Ok(end)
+    }
+
+    /// From now on it is damage if a record is missing that was synced so far.
+    pub(super) fn advance_watermark(&self) -> Result<(), StoreError> {
+        let mut watermark = self.watermark.lock();
+        let (first, end) = (
+            watermark.mark().generation,
+            self.synced.load(Ordering::Relaxed),
+        );
+        self.writing(|| watermark.advance(mark(first, end)))
+    }
+
+    pub(super) fn flush(&self) -> Result<(), StoreError> {
+        self.sync()?;
+        self.advance_watermark()
     }
 
     /// Reads the rows that `choose` finds in the index.
@@ -242,10 +264,16 @@ impl Shared {
             for (table, rows) in rows {
                 self.writing(|| self.carry(&table, &rows))?;
             }
-            self.write_out()?;
+            self.sync()?;
             {
-                let mut writer = self.writer.lock();
-                self.writing(|| writer.begin_at(next))?;
+                // After this, the files before `next` may be removed.
+                let mut watermark = self.watermark.lock();
+                let end = self.synced.load(Ordering::Relaxed);
+                self.writing(|| {
+                    watermark
+                        .advance(mark(next, end))
+                        .and_then(|()| watermark.pin())
+                })?;
             }
             // Waits for the readers that have found a row in this file.
             drop(self.reading.write());
@@ -276,8 +304,8 @@ impl Shared {
 impl Drop for Shared {
     fn drop(&mut self) {
         let has_failed = self.failed.lock().is_some();
-        let closed = self.write_out();
-        if let Err(error) = closed.and_then(|()| self.writer.lock().watermark.sync())
+        let closed = self.write_out().and_then(|()| self.advance_watermark());
+        if let Err(error) = closed.and_then(|()| self.watermark.lock().sync())
             && !has_failed
         {
             tracing::warn!(%error, "the log was not synced at close");

@@ -25,10 +25,9 @@ pub(super) struct Writer {
     file: File,
     /// The first position of this file.
     start: u64,
-    end: u64,
+    pub(super) end: u64,
     /// The records in the last block, unless it is full. The next write begins with them.
     last_block: Vec<u8>,
-    pub(super) watermark: Watermark,
 }
 
 /// The watermark of a journal with these positions.
@@ -93,7 +92,7 @@ impl Writer {
     /// Reads all records, and refuses a journal that has lost durable ones. Afterwards all records are durable.
     pub(super) fn recover(
         folder: &Folder,
-        mut watermark: Watermark,
+        watermark: &mut Watermark,
     ) -> Result<(Self, Index), StoreError> {
         let (first, durable) = (watermark.mark().generation, watermark.mark().sequence);
         let (mut index, mut last) = (Index::default(), None);
@@ -112,14 +111,13 @@ impl Writer {
         folder.remove_before(first)?;
 
         let (length, failed) = (end - start, |error| folder.error(start, &error));
-        let mut writer = Self {
+        let writer = Self {
             file: reopen(folder, start, durable.saturating_sub(start), length).map_err(failed)?,
             start,
             end,
             last_block: (folder.read(start, block_of(length)..length)).map_err(failed)?,
-            watermark,
         };
-        writer.note_durable()?;
+        watermark.advance(mark(first, end))?;
         Ok((writer, index))
     }
 
@@ -147,17 +145,5 @@ impl Writer {
         self.end = self.start + offset + data.len() as u64;
         self.last_block = data[data.len() - data.len() % BLOCK_BYTES..].to_vec();
         Ok(())
-    }
-
-    /// From now on it is damage if a record is missing that was written so far.
-    pub(super) fn note_durable(&mut self) -> Result<(), StoreError> {
-        let first = self.watermark.mark().generation;
-        self.watermark.advance(mark(first, self.end))
-    }
-
-    /// After this, the files before `first` may be removed.
-    pub(super) fn begin_at(&mut self, first: u64) -> Result<(), StoreError> {
-        self.watermark.advance(mark(first, self.end))?;
-        self.watermark.pin()
     }
 }

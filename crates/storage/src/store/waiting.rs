@@ -1,8 +1,10 @@
 //! Batches wait a moment, and a thread hands them to RocksDB together. So the caller does not wait for RocksDB, and RocksDB gets a row
 //! only once, however often it has changed (docs/adr/0060). Nobody can tell: reads, syncs and checkpoints first hand over what waits.
+//! The segments of these batches share one sync, which comes before their rows.
 
 use super::{Inner, Live};
 use crate::limits::{BATCHES_WAIT, BATCHES_WAITING_BYTES_MAX};
+use crate::segments::Segment;
 use conclave_env::store::{Batch, StoreError, Write};
 use parking_lot::{Condvar, Mutex, RwLockReadGuard};
 use rocksdb::WriteBatch;
@@ -12,8 +14,8 @@ use rocksdb::WriteBatch;
 pub(super) struct Waiting {
     /// Held while batches are on their way to RocksDB. Has the error if some never arrived: then no read is right any more.
     lost: Mutex<Option<StoreError>>,
-    /// The writes of the batches, and their bytes.
-    writes: Mutex<(Vec<Write>, usize)>,
+    /// The batches as one, and their bytes.
+    writes: Mutex<(Batch, usize)>,
     /// Tells the thread that the writes may be due.
     changed: Condvar,
 }
@@ -55,10 +57,17 @@ impl Inner {
             self.write_waiting()?;
         }
         self.unless_failed(|| {
-            let (writes, waiting_bytes) = &mut *self.waiting.writes.lock();
-            let is_first = writes.is_empty();
-            *waiting_bytes += batch.writes.iter().map(bytes).sum::<usize>();
-            writes.extend(batch.writes);
+            let (all, waiting_bytes) = &mut *self.waiting.writes.lock();
+            let is_first = *waiting_bytes == 0;
+            let in_segments = batch.segment_writes.iter().map(|it| it.data.len());
+            *waiting_bytes += batch
+                .writes
+                .iter()
+                .map(bytes)
+                .chain(in_segments)
+                .sum::<usize>();
+            all.writes.extend(batch.writes);
+            all.segment_writes.extend(batch.segment_writes);
             if is_due(*waiting_bytes) {
                 self.waiting.changed.notify_one();
             }
@@ -77,10 +86,10 @@ impl Inner {
     /// When this succeeds, RocksDB has all earlier batches.
     pub(super) fn write_waiting(&self) -> Result<(), StoreError> {
         let mut lost = self.waiting.lost.lock();
-        let (writes, _) = std::mem::take(&mut *self.waiting.writes.lock());
-        if !writes.is_empty() {
+        let (all, bytes) = std::mem::take(&mut *self.waiting.writes.lock());
+        if bytes > 0 {
             self.waiting.changed.notify_one();
-            *lost = self.unless_failed(|| self.write(writes)).err();
+            *lost = self.unless_failed(|| self.write(all)).err();
         }
         lost.clone().map_or(Ok(()), Err)
     }
@@ -90,7 +99,11 @@ impl Inner {
         Ok(self.live.read())
     }
 
-    fn write(&self, mut writes: Vec<Write>) -> Result<(), StoreError> {
+    fn write(&self, all: Batch) -> Result<(), StoreError> {
+        for writes in (all.segment_writes).chunk_by(|one, next| one.number == next.number) {
+            Segment::of(&self.dir, writes[0].number).write_durably(writes)?;
+        }
+        let mut writes = all.writes;
         let _gate = self.gate.read();
         let live = self.live.read();
         let mut batch = WriteBatch::with_capacity_bytes(writes.iter().map(bytes).sum());

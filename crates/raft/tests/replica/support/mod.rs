@@ -135,6 +135,7 @@ impl Cluster {
 
     pub(crate) fn env(&self, id: u64) -> Env {
         Env {
+            commit_path: conclave_env::TaskGroup::default(),
             clock: Arc::new(self.clocks[&id].clone()),
             entropy: Arc::new(MemEntropy::new(id)),
             network: Arc::new(self.wires.of(NodeId(id))),

@@ -50,6 +50,7 @@ pub(crate) async fn drill(args: &OriginArgs) -> Result<()> {
     );
     let keystore = hsm::keystore(hsm::in_process());
     let env = Env {
+        commit_path: conclave_env::TaskGroup::default(),
         clock: Arc::new(OsClock),
         hsm: keystore.hsm_control(),
         entropy,

@@ -189,6 +189,8 @@ fn main() -> ExitCode {
     })
 }
 
+const STALL_NOTICED_WITHIN: std::time::Duration = std::time::Duration::from_millis(250);
+
 fn complete(task: impl Future<Output = anyhow::Result<()>>) -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_multi_thread()
         .enable_all()
@@ -197,6 +199,14 @@ fn complete(task: impl Future<Output = anyhow::Result<()>>) -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return fail(1, &format!("the runtime does not start: {error}")),
     };
+    // A worker that waits for a stalled disk may be the one that watches all sockets and timers. A new task makes another worker do so.
+    let handle = runtime.handle().clone();
+    std::thread::spawn(move || {
+        loop {
+            std::thread::sleep(STALL_NOTICED_WITHIN);
+            handle.spawn(async {});
+        }
+    });
     match runtime.block_on(task) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if hsm::is_of_pin(&error) => fail(3, &format!("{error:#}")),

@@ -80,6 +80,7 @@ impl Running {
 
 pub(crate) fn env_on(network: Arc<dyn Network>, hsm: HsmControl, config: &Config) -> Result<Env> {
     Ok(Env {
+        commit_path: conclave_env::TaskGroup::default(),
         archive: config.archive.as_ref().map(open_archive).transpose()?,
         clock: Arc::new(OsClock),
         entropy: Arc::new(OsEntropy::new()),

@@ -85,6 +85,7 @@ async fn follower() -> PeerApi {
 async fn follower_on(storage: Arc<dyn Storage>) -> (Replica, PeerApi) {
     crate::format(&*storage, CLUSTER, NodeId(2)).await.unwrap();
     let env = Env {
+        commit_path: conclave_env::TaskGroup::default(),
         archive: None,
         clock: Arc::new(MemClock::default()),
         entropy: Arc::new(MemEntropy::new(1)),
