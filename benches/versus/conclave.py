@@ -1,4 +1,4 @@
-"""Conclave: three nodes by its `cluster` program, load by `load`, and the machine's limits by `limits`."""
+"""Conclave: three nodes by its `cluster` program, and load by `load`."""
 
 from __future__ import annotations
 
@@ -6,14 +6,12 @@ import json
 import subprocess
 import tempfile
 import tomllib
-from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import aws
 import mixed
-import over_http
 import wrk
 from load import Outcome, Shape
 from processes import Children, Unmeasured, read_line, tail
@@ -39,20 +37,8 @@ class Node:
 
 def _outcome(told: dict) -> Outcome:
     """Of the report of `load`."""
-    latency = told["latency_ms"] or {"p50": 0.0, "p99": 0.0, "p999": 0.0, "max": 0.0}
     failures = [f"{error['first']} ({reason})" for reason, error in told["errors"].items()]
-    return Outcome(
-        items_per_second=told["items_per_second"],
-        p50_ms=latency["p50"],
-        p99_ms=latency["p99"],
-        server_cpu_us=told["node_cpu_us_per_request"] or 0.0,
-        others_percent=told["others_cpu_percent"],
-        requests=told["requests"],
-        failed=told["failed"],
-        first_failure="; ".join(failures),
-        max_ms=latency["max"],
-        p999_ms=latency["p999"],
-    )
+    return Outcome(told["items_per_second"], told["requests"], told["failed"], "; ".join(failures))
 
 
 class Conclave:
@@ -60,11 +46,8 @@ class Conclave:
 
     name = "conclave"
 
-    def __init__(self, binaries: Path, children: Children, keep: bool = False) -> None:
-        """Starts them. Each node's audit record of a use is on a quorum's disks before its answer.
-
-        `keep`: their files stay when they end, which needs that `children` do not remove the directory around them.
-        """
+    def __init__(self, binaries: Path, children: Children) -> None:
+        """Starts them. Each node's audit record of a use is on a quorum's disks before its answer."""
         self._binaries = binaries
         self._children = children
         self._buffer = bytearray()
@@ -77,7 +60,7 @@ class Conclave:
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=log,
-                env={"CONCLAVE_BIN_DIR": str(binaries), **({"CONCLAVE_KEEP": "1"} if keep else {})},
+                env={"CONCLAVE_BIN_DIR": str(binaries)},
             )
         self._state = self._answer(START_SECONDS_MAX)
 
@@ -146,24 +129,9 @@ class Conclave:
         if shape.operation == "mixed":
             self._create_mixed_keys(shape.keys)
         if shape.door:
-            return self._load_door(shape, int(seconds), int(warmup_seconds))
-        return self.try_load(shape, seconds, warmup_seconds).checked("Conclave")
-
-    def try_load(self, shape: Shape, seconds: float, warmup_seconds: float) -> Outcome:
-        """The same where failures are something to measure."""
+            return self._load_door(shape, int(seconds))
         window = ["--seconds", seconds, "--warmup-seconds", warmup_seconds]
-        return self._load(shape, window, seconds + warmup_seconds)
-
-    def load_while(self, shape: Shape, seconds: float, meanwhile: Callable[[], None]) -> Outcome:
-        """The same while something happens to the nodes, so their CPU is not counted."""
-        command = self._command(shape, ["--seconds", seconds], self.nodes())
-        load = self._children.start(command, stdout=subprocess.PIPE)
-        meanwhile()
-        line = read_line(load, bytearray(), seconds + SPARE_SECONDS)
-        self._children.stop([load])
-        if line is None:
-            raise Unmeasured("`load` ended without a report")
-        return _outcome(json.loads(line))
+        return self._load(shape, window, seconds + warmup_seconds).checked("Conclave")
 
     def answer(self, shape: Shape, count: int, seconds_max: int) -> Outcome:
         """Answers so many requests, or as many as there is time for, be it none."""
@@ -188,16 +156,12 @@ class Conclave:
         command += ["--operation", operation, "--payload-bytes", shape.payload_bytes]
         command += ["--batch", shape.batch, "--callers", shape.callers]
         command += ["--connections", min(shape.connections, shape.callers)]
-        command += ["--rate", shape.rate] if shape.rate else []
         command += ["--unary"] if shape.unary else []
         command += ["--node", nodes[-1].endpoint] if shape.through == "follower" else []
         return command
 
     def _load(self, shape: Shape, window: list, seconds: float) -> Outcome:
-        nodes = self.nodes()
-        command = self._command(shape, window, nodes)
-        for node in nodes:
-            command += ["--pid", node.pid]
+        command = self._command(shape, window, self.nodes())
         return _outcome(json.loads(self._children.run(command, timeout_seconds=seconds + SPARE_SECONDS)))
 
     def _create_mixed_keys(self, count: int) -> None:
@@ -217,7 +181,7 @@ class Conclave:
             self._mixed = mixed.write(Path(self._state["dir"]) / "requests", *self.server(), KEYRING, tokens)
         return self._mixed
 
-    def _load_door(self, shape: Shape, seconds: int, warmup_seconds: int) -> Outcome:
+    def _load_door(self, shape: Shape, seconds: int) -> Outcome:
         """Through the leader. The door for AWS KMS gets the principal and the key of `load`."""
         host, _ = self.server()
         if shape.door == "aws":
@@ -227,38 +191,14 @@ class Conclave:
             request = aws.encrypt(host, credentials, key, bytes(shape.payload_bytes), datetime.now(UTC))
         else:
             request = wrk.Request("/", "", {}, replay=self.mixed_requests())
-        times = (warmup_seconds, seconds)
-        seen = over_http.closed_loop(self._children, host, self.pids(), lambda: request, shape.callers, times)
+        seen = wrk.run(self._children, f"https://{host}", request, shape.callers, seconds)
         if seen.failed or not seen.requests:
             raise Unmeasured(
                 f"the door {shape.door} answered {seen.requests} requests, and {seen.failed} got no status 200: "
                 "check `web.doors`, and that a load for AWS ends within the 5 minutes of its signature"
             )
-        return seen
+        return Outcome(seen.rate, seen.requests, seen.failed)
 
     def stop(self) -> None:
         """Ends the nodes; `cluster` deletes their files."""
         self._children.stop([self._cluster])
-
-
-@dataclass(frozen=True)
-class Limit:
-    """One figure of `limits`."""
-
-    calls_per_second: float
-    p50_us: float | None
-    others_percent: float
-
-
-def limits(binaries: Path, children: Children, kind: str, seconds: int) -> dict[str, Limit]:
-    """What cannot be beaten on this machine, by its name. `kind`: echo, seal, token or disk.
-
-    The disk measured is the one that the nodes' files are on.
-    """
-    command = [binaries / "limits", "--json", "--only", kind, "--seconds", seconds, "--dir", children.scratch]
-    told = children.run(command, timeout_seconds=20 * seconds + SPARE_SECONDS)
-    found = {}
-    for line in map(json.loads, told.splitlines()):
-        limit = Limit(line["rate_per_s"], line.get("p50_us"), line["others_cpu_percent"])
-        found[line["limit"]] = limit
-    return found

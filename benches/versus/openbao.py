@@ -5,7 +5,6 @@ Its own settings otherwise, and the root token, whose requests are the cheapest:
 
 from __future__ import annotations
 
-import base64
 import http.client
 import json
 import os
@@ -17,10 +16,6 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-import mixed
-import over_http
-import wrk
-from load import Outcome, Shape
 from processes import Children, Unmeasured, need, tail
 
 NODES = (1, 2, 3)
@@ -28,7 +23,6 @@ PORTS = range(10_000, 16_900)  # below those of Conclave's cluster, and of the s
 SHARES, THRESHOLD = 5, 3
 START_SECONDS_MAX = 120
 POLL_SECONDS = 0.1
-FILL_SECONDS_MAX, FILL_BURST_SECONDS = 600, 5
 KEY = "versus"
 # What GET sys/health answers by its status.
 ACTIVE, NOT_INITIALISED, SEALED, STANDBY = 200, 501, 503, (429, 473)
@@ -106,9 +100,6 @@ class OpenBao:
         self._children = children
         self._tls = directory / "tls"
         self._token: str | None = None
-        self._ciphertext: str | None = None
-        self._tag = 0
-        self._mixed: Path | None = None
         ports = _free_ports(2 * len(NODES))
         pairs = zip(ports[::2], ports[1::2], strict=True)
         self._nodes = [Node(id, api, peer, directory / f"n{id}") for id, (api, peer) in zip(NODES, pairs, strict=True)]
@@ -256,68 +247,6 @@ class OpenBao:
     def server(self) -> tuple[str, Path]:
         """The leader's address, and the authority of its certificate."""
         return f"127.0.0.1:{self._leader().api}", self.ca_file()
-
-    def mixed_requests(self) -> Path:
-        """The file with the work of real callers. Their tokens are root tokens too."""
-        if self._mixed is None:
-            leader = self._leader()
-            for number in range(1, mixed.KEYS + 1):
-                self._must(leader, "POST", f"transit/keys/mixed-{number}", {"type": "aes256-gcm96"})
-            made = (self._must(leader, "POST", "auth/token/create") for _ in range(mixed.PRINCIPALS))
-            tokens = [answer["auth"]["client_token"] for answer in made]
-            self._mixed = mixed.write(self._tls.with_name("requests"), *self.server(), "transit", tokens)
-        return self._mixed
-
-    def _request(self, shape: Shape, leader: Node) -> wrk.Request:
-        """What wrk is to send. The answer to the first such request is looked at."""
-        if shape.operation == "mixed":
-            return wrk.Request("/", "", {}, replay=self.mixed_requests())
-        plaintext = base64.b64encode(bytes(at % 251 for at in range(shape.payload_bytes))).decode()
-        if shape.operation == "encrypt" and shape.batch > 1:
-            path, body, told = "encrypt", {"batch_input": [{"plaintext": plaintext}] * shape.batch}, "batch_results"
-        elif shape.operation == "encrypt":
-            path, body, told = "encrypt", {"plaintext": plaintext}, "ciphertext"
-        elif shape.operation == "decrypt":
-            sealed = self._must(leader, "POST", f"transit/encrypt/{KEY}", {"plaintext": plaintext})
-            path, body, told = "decrypt", {"ciphertext": sealed["data"]["ciphertext"]}, "plaintext"
-        elif shape.operation == "data-key":
-            path, body, told = "datakey/plaintext", {"bits": 256}, "plaintext"
-        else:
-            self._tag += 1
-            path = f"/v1/transit/keys/k{self._tag}-"
-            return wrk.Request(path, "{}", {"X-Vault-Token": self._token}, numbered=True)
-        path = f"transit/{path}/{KEY}"
-        if told not in self._must(leader, "POST", path, body)["data"]:
-            raise Unmeasured(f"OpenBao's answer to {path} has no {told}")
-        return wrk.Request(f"/v1/{path}", json.dumps(body), {"X-Vault-Token": self._token})
-
-    def put_load(self, shape: Shape, seconds: int, warmup_seconds: int) -> Outcome:
-        """Measures for so long, through the leader, with a connection for each caller."""
-        leader = self._leader()
-        return over_http.closed_loop(
-            self._children,
-            self.server()[0],
-            self.pids(),
-            lambda: self._request(shape, leader),
-            shape.callers,
-            (warmup_seconds, seconds),
-            shape.batch,
-        ).checked("OpenBao")
-
-    def create_keys(self, count: int) -> None:
-        """Creates so many keys with new names."""
-        leader = self._leader()
-        address = f"https://127.0.0.1:{leader.api}"
-        shape = Shape(operation="create-key")
-        deadline = time.monotonic() + FILL_SECONDS_MAX
-        there = 0
-        while there < count:
-            if time.monotonic() > deadline:
-                raise Unmeasured(f"OpenBao created {there} of {count} keys within {FILL_SECONDS_MAX} s")
-            # wrk always runs for all its time, though it asks nothing more after the last answer that it may have.
-            request = self._request(shape, leader)
-            wrk.run(self._children, address, request, shape.callers, FILL_BURST_SECONDS, answers_max=count - there)
-            there = len(self._must(leader, "LIST", "transit/keys")["data"]["keys"])
 
     def stop(self) -> None:
         """Ends the servers, at once, since nobody needs what they keep; their files stay until all are removed."""

@@ -16,13 +16,14 @@ from binaries import PROGRAMS, conclave_binaries
 from conclave import Conclave
 from interrupts import raise_on_signals
 from load import Shape
-from measures import MIXED, MIXED_VAULT
 from processes import Children, Unmeasured
+from shapes import Server
 
-SECONDS = 3
+SECONDS = 2
+MIXED = Shape(operation="mixed", connections=16)
 SHAPES = (
     MIXED,
-    MIXED_VAULT,
+    replace(MIXED, door="vault"),
     replace(MIXED, unary=True),
     replace(MIXED, callers=1),
     replace(MIXED, through="follower"),
@@ -44,6 +45,9 @@ def train(node: Path, tools: Path, children: Children) -> None:
     cluster = Conclave(binaries, children)
     for shape in SHAPES:
         cluster.put_load(shape, SECONDS, warmup_seconds=0)
+    server = Server.of(cluster, children)
+    for work in server.work.values():
+        server.load(work, 1)
     cluster.command("handover")
     cluster.command("term all")
 

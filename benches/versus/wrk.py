@@ -25,28 +25,12 @@ done = function(summary, latency, requests)
 end
 """
 
-NUMBERED = """
-local n = 0
-request = function()
-  n = n + 1
-  return wrk.format(nil, %s .. n)
-end
-"""
-
 REPLAYED = """
 local all, n = {}, 0
 for one in io.open(%s, "rb"):read("*a"):gmatch("%%Z+") do all[#all + 1] = one end
 request = function()
   n = n %% #all + 1
   return all[n]
-end
-"""
-
-BOUNDED = """
-local answered = 0
-response = function()
-  answered = answered + 1
-  if answered >= %d then wrk.thread:stop() end
 end
 """
 
@@ -64,13 +48,12 @@ refused = function() return only_thread:get("others") end
 
 @dataclass(frozen=True)
 class Request:
-    """What each request is. With `numbered` the path ends in a number that counts up."""
+    """What each request is."""
 
     path: str
     body: str
     headers: Mapping[str, str]
-    numbered: bool = False
-    only_200: bool = False  # every other status is a failure; not with `answers_max`
+    only_200: bool = False  # every other status is a failure
     replay: Path | None = None  # instead: the requests of this file in turn, with a zero byte between them
 
 
@@ -84,6 +67,11 @@ class Figures:
     p99_ms: float
     failed: int
 
+    @property
+    def rate(self) -> float:
+        """Requests in a second."""
+        return self.requests / self.seconds
+
 
 def _quoted(text: str) -> str:
     """A Lua string that holds exactly this."""
@@ -91,19 +79,15 @@ def _quoted(text: str) -> str:
     return '"' + "".join(plain) + '"'
 
 
-def script(request: Request, answers_max: int | None = None) -> str:
-    """The Lua program of one run. It may stop asking after a number of answers, before its time is over."""
+def script(request: Request) -> str:
+    """The Lua program of one run."""
     headers = {"Content-Type": "application/json", **request.headers}
     lines = ['wrk.method = "POST"', f"wrk.body = {_quoted(request.body)}"]
     lines += [f"wrk.headers[{_quoted(name)}] = {_quoted(value)}" for name, value in headers.items()]
-    if request.numbered:
-        lines.append(NUMBERED % _quoted(request.path))
     if request.replay:
         lines.append(REPLAYED % _quoted(str(request.replay)))
     if request.only_200:
         lines.append(ONLY_200)
-    if answers_max is not None:
-        lines.append(BOUNDED % answers_max)
     return "\n".join(lines) + DONE
 
 
@@ -122,18 +106,11 @@ def parse(printed: str) -> Figures:
     )
 
 
-def run(
-    children: Children,
-    address: str,
-    request: Request,
-    connections: int,
-    seconds: int,
-    answers_max: int | None = None,
-) -> Figures:
+def run(children: Children, address: str, request: Request, connections: int, seconds: int) -> Figures:
     """Puts load on one server with one thread, as `load` has."""
     program = need("wrk", "wrk")
     with tempfile.NamedTemporaryFile("w", suffix=".lua", dir=children.scratch) as file:
-        file.write(script(request, answers_max))
+        file.write(script(request))
         file.flush()
         command = [program, "-t", "1", "-c", connections, "-d", f"{seconds}s"]
         command += ["--timeout", f"{ANSWER_SECONDS_MAX}s", "-s", file.name, address + request.path]

@@ -14,7 +14,6 @@ TEST_CRATES = {
     "conclave-contract",
     "conclave-examples",
     "conclave-mem",
-    "criterion",
     "libfuzzer-sys",
     "proptest",
     "stateright",
