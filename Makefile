@@ -239,6 +239,8 @@ test-simulation: tested-programs
 	@$(STEP) backup-seeds $(PROGRAMS)/simulate --profile backups --seeds $(if $(IS_SLOW_TOO),60,3) --from 1 --minutes 6
 	@# A forwarded change once spun without an await, and this seed never ended.
 	@$(STEP) spin-seed $(PROGRAMS)/simulate --profile pair --seed 61946989 --minutes 2
+	@# Both sites took over, and the merge took old uses for new ones.
+	@$(STEP) both-homes-seed $(PROGRAMS)/simulate --profile pair --seed 102100233 --minutes 0.6
 	@$(STEP) partitions $(PROGRAMS)/simulate --profile partitions --seeds $(if $(IS_SLOW_TOO),100,8) --from 1 --minutes 1.5
 ifdef IS_SLOW_TOO
 	@$(STEP) seeds $(PROGRAMS)/simulate --seeds 60 --from 1 --minutes 3

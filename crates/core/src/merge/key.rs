@@ -91,7 +91,12 @@ impl Keys<'_> {
                 is_used,
             };
             let has = if is_used { "has" } else { "has not" };
-            let result = format!("It will be erased. Home {has} used it since the split");
+            let fate = if part.is_some() && (self.is_wrapping)(part) {
+                "Home has data keys under it. While any is left, it is only scheduled for destruction"
+            } else {
+                "It will be erased"
+            };
+            let result = format!("{fate}. Home {has} used it since the split");
             (result, Effect::Destroyed(part, merged, Some(erasure)))
         } else if is_destroyed {
             let result = format!("It will be {}", words(merged));

@@ -64,7 +64,9 @@ impl State {
             Source::Copy(_) | Source::Home(..) => BaseOf::Outdated,
         };
         // A site that has taken its keyrings back does not know when the other one took them.
-        let since = split.filter(|_| !matches!(base, BaseOf::ReturningSite | BaseOf::Nobody));
+        let has_taken_back =
+            ours != Basis::Copy && matches!(base, BaseOf::ReturningSite | BaseOf::Nobody);
+        let since = split.filter(|_| !has_taken_back);
         let it = Comparison {
             state: self,
             keyring: &page.keyring,

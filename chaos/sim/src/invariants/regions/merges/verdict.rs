@@ -123,6 +123,14 @@ impl Merge<'_> {
     /// Whether the work that has waited for the merge can have turned its `result` into the present value.
     fn may_follow(&self, subject: &Subject, result: Option<&Value>) -> bool {
         match (result, self.merged.state(subject)) {
+            (Some(_), None) => {
+                let Subject::DataKey(number) = subject else {
+                    return false;
+                };
+                // Its own site had scheduled that destruction, so the merge has not ended it.
+                let (new, wrapper) = (self.new_site(), self.new_site().wrappers.get(number));
+                wrapper.is_some_and(|it| new.due.contains(it) && self.merged.has_destroyed(it))
+            }
             (Some(Value::State(State::Scheduled)), Some(State::Destroyed)) => {
                 self.before().iter().any(|it| it.due.contains(subject))
             }
