@@ -7,7 +7,8 @@ use crate::custody::{HsmCard, HsmNews};
 use crate::ids::{ClusterId, Fingerprint};
 use crate::keys::{ImportTarget, Key, KeySpec};
 use crate::level::Feature;
-use crate::names::{KeyringName, RegionName};
+use crate::material::Material;
+use crate::names::{KeyName, KeyringName, RegionName};
 use crate::refusal::{Malformation, Refusal, RegionRefusal};
 use crate::regions::{Link, LinkState, Share};
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,21 +28,35 @@ impl Abilities<'_> {
 
 impl State {
     /// The HSM KEK for a new key. `None` is the own one.
-    ///
+    pub fn hsm_kek_for(&self, spec: &KeySpec) -> Option<Fingerprint> {
+        self.choose_hsm_kek(&spec.name, spec.protection, spec.algorithm)
+    }
+
+    /// For a new version: that of the last one, because each site that has the key has this KEK. A key without material counts as new.
+    pub fn next_hsm_kek(&self, key: &Key) -> Option<Fingerprint> {
+        let (info, last) = (&key.info, hsm_keks_of(key).last());
+        last.unwrap_or_else(|| self.choose_hsm_kek(&info.name, info.protection, info.algorithm))
+    }
+
     /// In a shared keyring, it is a KEK that all its sites have. After a takeover, the former home is such a site, because the keyring
     /// will go back to it.
-    pub fn hsm_kek_for(&self, spec: &KeySpec) -> Option<Fingerprint> {
+    fn choose_hsm_kek(
+        &self,
+        name: &KeyName,
+        protection: Protection,
+        algorithm: Algorithm,
+    ) -> Option<Fingerprint> {
         let keks = self.custodians.hsm_keks();
-        if spec.protection != Protection::Hsm || keks.taken.is_empty() {
+        if protection != Protection::Hsm || keks.taken.is_empty() {
             return None;
         }
-        let keyring = spec.name.keyring();
+        let keyring = name.keyring();
         let former = self
             .regions
             .home()
             .filter(|it| it.later.taken.contains(&keyring));
         let former = former.map(|it| self.abilities_of(it.cluster));
-        let fits = |kek: &Fingerprint| self.all_can_use(&keyring, Some(*kek), spec.algorithm);
+        let fits = |kek: &Fingerprint| self.all_can_use(&keyring, Some(*kek), algorithm);
         let goes_back = |kek: &Fingerprint| former.as_ref().is_none_or(|it| it.keks.contains(kek));
         let fitting: Vec<_> = keks.all().filter(fits).collect();
         let chosen = fitting
@@ -96,23 +111,51 @@ impl State {
         Ok(())
     }
 
-    /// A new version needs no check, because it has the KEK of the last one. So no region can hold up a rotation.
-    pub(super) fn check_hsm_keks(&self, change: &Change) -> Result<(), RegionRefusal> {
+    /// The name, algorithm and material, if the change gives a key of protection HSM the only material that it has. Other versions have
+    /// the KEK of the last one, so no region can hold up their rotation.
+    fn only_hsm_material<'a>(
+        &self,
+        change: &'a Change,
+    ) -> Option<(&'a KeyName, Algorithm, &'a Material)> {
         if let Change::CreateKey { spec, material, .. }
         | Change::Import {
             target: ImportTarget::Key { spec, .. },
             material,
             ..
         } = change
-            && spec.protection == Protection::Hsm
-            && self.is_shared(&spec.name)
+        {
+            return (spec.protection == Protection::Hsm).then_some((
+                &spec.name,
+                spec.algorithm,
+                &**material,
+            ));
+        }
+        let (Change::RotateKey { name, material, .. }
+        | Change::PrepareRotation { name, material, .. }
+        | Change::RotateOffSchedule { name, material, .. }
+        | Change::Import {
+            target: ImportTarget::Version { name, .. },
+            material,
+            ..
+        }) = change
+        else {
+            return None;
+        };
+        let key = self.keys.get(name).filter(|_| self.has(Feature::Merges))?;
+        let is_bare = key.info.protection == Protection::Hsm && hsm_keks_of(key).next().is_none();
+        is_bare.then_some((name, key.info.algorithm, &**material))
+    }
+
+    pub(super) fn check_hsm_keks(&self, change: &Change) -> Result<(), RegionRefusal> {
+        if let Some((name, algorithm, material)) = self.only_hsm_material(change)
+            && self.is_shared(name)
         {
             let own = self.custodians.hsm_keks().own_fingerprint();
             let kek = material.wrapped.hsm_kek().or(own);
-            if !self.all_can_use(&spec.name.keyring(), kek, spec.algorithm) {
-                return Err(RegionRefusal::InHsm(spec.name.clone()));
+            if !self.all_can_use(&name.keyring(), kek, algorithm) {
+                return Err(RegionRefusal::InHsm(name.clone()));
             }
-            self.check_first_key_tried(&spec.name.keyring(), kek)?;
+            self.check_first_key_tried(&name.keyring(), kek)?;
         } else if let Change::Region(step) = change
             && let Some((name, keyring)) = step.shared()
             && let Some(link) = self.regions.links().get(name)

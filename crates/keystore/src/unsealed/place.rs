@@ -4,7 +4,6 @@ use super::Unsealed;
 use crate::error::KeystoreError;
 use conclave_core::{
     Algorithm, Feature, Fingerprint, Key, KeyId, KeySpec, Level, Protection, State, VersionNumber,
-    Wrapped,
 };
 use conclave_crypto::Binding;
 
@@ -36,19 +35,15 @@ impl VersionPlace {
         }
     }
 
-    /// It has the HSM KEK of the last version, because each site that has the key has this KEK.
-    pub fn next(key: &Key, level: Level) -> Self {
-        let stored = key
-            .versions
-            .iter()
-            .filter_map(|(_, version)| version.wrapped.as_ref());
+    pub fn next(key: &Key, state: &State) -> Self {
+        let level = state.level();
         Self {
             id: key.info.id,
             version: key.next_version(),
             algorithm: key.info.algorithm,
             protection: key.info.protection,
             is_locked_in: !key.info.exportable && level.has(Feature::LockedInKeys),
-            hsm_kek: stored.last().and_then(Wrapped::hsm_kek),
+            hsm_kek: state.next_hsm_kek(key),
             level,
         }
     }
@@ -65,8 +60,8 @@ pub fn locked_in<'a>(binding: &Binding<'a>) -> Option<Binding<'a>> {
 impl Unsealed {
     /// Like [`VersionPlace::next`], but does not believe a row that calls the key exportable: the material of the key says so, too, and
     /// nobody can change that without the KEK.
-    pub fn next_place(&self, key: &Key, level: Level) -> Result<VersionPlace, KeystoreError> {
-        let mut place = VersionPlace::next(key, level);
+    pub fn next_place(&self, key: &Key, state: &State) -> Result<VersionPlace, KeystoreError> {
+        let mut place = VersionPlace::next(key, state);
         let stored = key
             .versions
             .iter()

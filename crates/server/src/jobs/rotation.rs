@@ -9,7 +9,7 @@ use crate::limits::{
 };
 use crate::stopping::pause;
 use conclave_core::{
-    Change, Feature, Key, KeyId, KeyName, Level, Protection, Refusal, TimeMs, VersionNumber,
+    Change, Feature, Key, KeyId, KeyName, Protection, Refusal, State, TimeMs, VersionNumber,
     Wrapped,
 };
 use conclave_keystore::{VersionPlace, is_made_of_primes};
@@ -27,10 +27,14 @@ pub(crate) struct NextVersion {
 }
 
 impl NextVersion {
-    pub(crate) fn of(context: &NodeContext, key: &Key, level: Level) -> Result<Self, ServiceError> {
+    pub(crate) fn of(
+        context: &NodeContext,
+        key: &Key,
+        state: &State,
+    ) -> Result<Self, ServiceError> {
         Ok(Self {
             name: key.info.name.clone(),
-            place: context.unsealed()?.next_place(key, level)?,
+            place: context.unsealed()?.next_place(key, state)?,
         })
     }
 
@@ -130,7 +134,7 @@ fn due_now(context: &NodeContext, replica: &Replica, of_primes: bool) -> Vec<Nex
         due.filter(|key| is_made_of_primes(key.info.algorithm) == of_primes)
             .take(ROTATIONS_PER_TURN_MAX)
             // A node that lacks a new KEK has it a moment later.
-            .filter_map(|key| NextVersion::of(context, key, state.level()).ok())
+            .filter_map(|key| NextVersion::of(context, key, state).ok())
             .collect()
     })
 }

@@ -26,7 +26,7 @@ pub(crate) enum Import {
 
 pub(crate) async fn import(node: Arc<NodeContext>, name: KeyName, what: Import) -> Result<()> {
     let keys = node.seal.keys().ok().context("the node is sealed")?;
-    let next = |state: &State| Some(VersionPlace::next(state.keys().get(&name)?, state.level()));
+    let next = |state: &State| Some(VersionPlace::next(state.keys().get(&name)?, state));
     let next = node
         .replica
         .get()?

@@ -366,8 +366,7 @@ impl KeyApi {
 
     fn next_version(&self, name: &KeyName) -> Result<VersionPlace, ServiceError> {
         let unsealed = self.0.unsealed()?;
-        let next =
-            |state: &State| Some(unsealed.next_place(state.keys().get(name)?, state.level()));
+        let next = |state: &State| Some(unsealed.next_place(state.keys().get(name)?, state));
         let found = self.0.replica.get()?.with_state(next).transpose()?;
         // A caller without permission must not learn whether the key exists, so `apply` decides.
         Ok(found.unwrap_or(VersionPlace {

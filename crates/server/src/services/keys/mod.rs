@@ -115,13 +115,7 @@ impl KeyApi {
                 context.catch_up(&replica, caller.deadline).await?;
             }
             let next = replica
-                .with_state(|state| {
-                    Some(NextVersion::of(
-                        context,
-                        state.keys().get(&name)?,
-                        state.level(),
-                    ))
-                })
+                .with_state(|state| Some(NextVersion::of(context, state.keys().get(&name)?, state)))
                 .transpose()?;
             if let Some((expected, next)) = expected.zip(next.as_ref()) {
                 expected.check(&name, next.place)?;

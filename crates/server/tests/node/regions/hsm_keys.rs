@@ -1,6 +1,7 @@
 //! Keys of protection HSM go only to a region whose HSMs have taken home's HSM KEK.
 
 use super::{APP, home_and_region};
+use crate::keys::{DAY_MS, Step};
 use crate::world::{World, assert_reason, assert_says, eventually};
 use conclave_core::custody::{HsmKekStep, HsmNews, HsmTrial, Parcel};
 use conclave_core::regions::LinkEvent;
@@ -55,6 +56,16 @@ impl World {
             self.decrypt(APP, ciphertext)
                 .await
                 .is_ok_and(|it| it == b"secret")
+        })
+        .await;
+    }
+
+    async fn destroy_first_version(&self, name: &str) {
+        let scheduled = self.step_version(name, 1, Step::ForceDestroy(1));
+        scheduled.await.unwrap();
+        self.clock.advance_ms(2 * DAY_MS);
+        eventually("the version is destroyed", async || {
+            self.key(name).await.versions[0].state() == wire::KeyState::Destroyed
         })
         .await;
     }
@@ -280,4 +291,37 @@ async fn a_second_region_without_the_kek_gets_no_such_key() {
     home.share("demo", "us").await.unwrap();
     let made = home.make_key("demo/hard", wire::Algorithm::Unspecified, Protection::Hsm);
     assert_reason(made.await, "KEY_NOT_SHAREABLE");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_second_site_rotates_a_key_without_material_under_the_common_kek() {
+    let (main, eu, _) = with_shared_master().await;
+    eu.pair_with(&main).await;
+    main.switch_over("eu").await.unwrap();
+    eu.reaches(wire::PairState::Paired).await;
+    main.clock.advance_ms(2 * DAY_MS);
+    eu.destroy_first_version(MASTER).await;
+    eu.rotate(MASTER).await;
+    let ciphertext = eu.encrypt(APP, MASTER, b"secret").await.unwrap();
+    eventually("the standby opens the ciphertext", async || {
+        main.decrypt("app", &ciphertext).await.is_ok()
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_key_without_material_gets_no_version_that_a_region_cannot_use() {
+    let home = World::unsealed().await;
+    home.create(MASTER, Protection::Hsm).await;
+    home.destroy_first_version(MASTER).await;
+    let region = home.neighbour(1).await;
+    region.clock.advance_ms(2 * DAY_MS);
+    home.link("eu", &region).await;
+    home.share("vault", "eu").await.unwrap();
+    let request = wire::RotateKeyRequest {
+        name: MASTER.to_owned(),
+        ..Default::default()
+    };
+    let rotated = home.keys("admin").rotate_key(request).await;
+    assert_says(rotated, "KEY_NOT_SHAREABLE", MASTER);
 }
