@@ -42,12 +42,14 @@ def _system_calls(bench: Bench, server: Server, work: Work) -> float:
 
 
 def costs(bench: Bench) -> None:
-    """Prints each row when it is measured."""
+    """Prints a table."""
     server = Server.of(bench.conclave, bench.children)
     lone, many, rows = (server.work[it] for it in ("1-caller", "64-callers", "contexts-encrypt"))
     path, body = rows.requests[0]
     assert body is not None
     one_row = replace(rows, requests=[(path, {"batch_input": body["batch_input"][:1]})])
+    # The long loads come last, because they leave work for the background.
+    system_calls = _system_calls(bench, server, lone)
     commit_us, wake_ups, _ = _spent(bench, server, lone)
     use_us, *_ = _spent(bench, server, many)
     (long_us, _, written), (short_us, *_) = (_spent(bench, server, it) for it in (rows, one_row))
@@ -56,5 +58,5 @@ def costs(bench: Bench) -> None:
     print(f"| one use among those of {many.callers} callers | {use_us:.0f} µs |")
     print(f"| one more row with its own context | {(long_us - short_us) / (TENANTS - 1):.1f} µs |")
     print(f"| bytes that a node writes for such a row | {written / TENANTS:.0f} |")
-    print(f"| wake-ups for a single caller's commit | {wake_ups:.1f} |", flush=True)
-    print(f"| system calls for it | {_system_calls(bench, server, lone):.1f} |")
+    print(f"| wake-ups for a single caller's commit | {wake_ups:.1f} |")
+    print(f"| system calls for it | {system_calls:.1f} |")
