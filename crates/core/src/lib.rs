@@ -47,6 +47,7 @@ pub mod regions;
 mod requests;
 mod rows;
 pub mod rules;
+mod run;
 mod shared;
 mod state;
 pub mod uses;

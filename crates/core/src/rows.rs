@@ -1,7 +1,7 @@
 //! The tables in which the state is stored. Each subject writes and reads its own rows with these types.
 
-use crate::audit::{EncodedRun, RunItem};
 use crate::codec::{self, Later};
+use crate::run::{EncodedRun, RunItem};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use sha2::{Digest as _, Sha256};

@@ -7,8 +7,8 @@ mod log;
 mod note;
 mod personal;
 mod replay;
-mod run;
 
+pub use crate::run::{EncodedRun, RunItem};
 pub use archived::{Archived, Reach};
 pub use conclave_types::audit::*;
 pub(crate) use fields::Fields;
@@ -17,7 +17,6 @@ pub(crate) use note::{Note, words_for};
 pub use personal::forgotten_by;
 pub(crate) use replay::Replay;
 pub use replay::{Handling, Replayed};
-pub use run::{EncodedRun, RunItem};
 
 pub use conclave_record::{
     AuditOperation, AuditOutcome, AuditRecord, CreatedKey, Details, UnreadableRecord, details,

@@ -2,9 +2,9 @@
 //! they can be forgotten without breaking a proof (docs/adr/0025).
 
 use super::fields::Fields;
-use super::run::EncodedRun;
 use crate::context::EncryptionContext;
 use crate::ids::AuditSequence;
+use crate::run::EncodedRun;
 use sha2::{Digest, Sha256};
 
 /// Adds a record's `conclave.store.v1.PersonalData` to a run, and returns it. `None` if all fields are empty.

@@ -28,7 +28,7 @@ use openraft::type_config::alias::SnapshotOf;
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::io;
-
+use std::mem::take;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::watch;
@@ -217,10 +217,14 @@ impl Machine {
             // Nobody uses this state any more, because the replica stops.
             return Err(io::Error::other(self.slot.stop(why)));
         }
-        let batch = rows::batch(&*self.slot, state.take_rows(), &next, open_tile.as_mut());
+        let mut changes = state.take_rows();
+        // Without an open tile, all leaves become rows.
+        let for_tile = (open_tile.as_mut()).map(|tile| (tile, take(&mut changes.leaves)));
+        let batch = rows::batch(&*self.slot, changes, &next);
         let written = self.slot.with(|store| {
-            let (batch, tiles) = batch?;
-            store.write(batch).map(|()| tiles)
+            let mut batch = batch?;
+            let tiles = for_tile.map(|(tile, leaves)| tile.add(&leaves.into_bytes(), &mut batch));
+            store.write(batch).map(|()| tiles.unwrap_or_default())
         });
         let tiles = written.map_err(io::Error::other)?;
         *place = next;

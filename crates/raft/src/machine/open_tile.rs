@@ -3,6 +3,7 @@
 //! They are rows, and a copy is in memory. The batch that completes the tile writes it to its segment, and removes these rows. On a busy
 //! node most of them still wait for RocksDB then, and never reach it.
 
+use super::Machine;
 use super::proof::SEGMENT_TILES;
 use super::runs::{self, put_runs};
 use super::segments::{TILE_LEAVES, count, lost, move_tiles, note_end, start_of};
@@ -12,7 +13,9 @@ use conclave_core::{AuditSequence, Table};
 use conclave_env::blocking::block_in_place;
 use conclave_env::store::SegmentWrite;
 use conclave_env::{Batch, StoreError};
+use parking_lot::MutexGuard;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// A complete tile, by its index.
 pub(super) type TileBytes = (u64, Arc<[u8]>);
@@ -91,5 +94,31 @@ impl OpenTile {
             end
         };
         (index, data)
+    }
+}
+
+impl Machine {
+    /// Has the tile unless a snapshot is arriving, whose tiles are written to the same places. Nothing is applied while the caller holds it.
+    pub(super) fn lock_open_tile(&self) -> Result<MutexGuard<'_, Option<OpenTile>>, StoreError> {
+        let mut tile = self.open_tile.lock();
+        // After a fault, the state may be ahead of its rows.
+        if self.arriving.try_lock().is_err() || self.slot.has_failed() {
+            *tile = None;
+        } else if tile.is_none() {
+            let size = self.state.read().audit().size();
+            let loaded = OpenTile::load(&self.slot, size);
+            *tile = Some(loaded.inspect_err(|error| self.slot.note(error))?);
+        }
+        Ok(tile)
+    }
+
+    /// Moves all complete tiles, and drops what their rows have left in the files. The caller holds `taking`.
+    pub(super) async fn move_leaves(&self) -> Result<(), StoreError> {
+        drop(self.lock_open_tile()?);
+        let moved = count(&*self.slot)?;
+        if self.cleared_tiles.swap(moved, Ordering::Relaxed) != moved {
+            self.slot.erase(Table::Audit.name()).await?;
+        }
+        Ok(())
     }
 }

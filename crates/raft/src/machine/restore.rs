@@ -203,7 +203,7 @@ impl<'a> Restoring<'a> {
     }
 
     fn put(&self, changes: Vec<RowChange>, place: &Position) -> Result<(), RaftError> {
-        let (batch, _) = rows::batch(&*self.slot, rows::in_runs(changes), place, None)?;
+        let batch = rows::batch(&*self.slot, rows::in_runs(changes), place)?;
         Ok(self.slot.with(|store| store.write(batch))?)
     }
 }

@@ -1,7 +1,6 @@
 //! Converts between the state and the rows of the database.
 
 use super::corrupt;
-use super::open_tile::{OpenTile, TileBytes};
 use super::runs::{Run, put_personal_data, put_runs};
 use crate::codec;
 use crate::error::RaftError;
@@ -28,14 +27,12 @@ pub(super) struct Position {
     pub(super) later: Later<()>,
 }
 
-/// Without an open tile, all leaves become rows. Also returns the tiles that the batch completes.
 pub(super) fn batch(
     stored: &dyn Rows,
     changes: Changes,
     place: &Position,
-    open_tile: Option<&mut OpenTile>,
-) -> Result<(Batch, Vec<TileBytes>), StoreError> {
-    let (mut batch, mut marks, mut tiles) = (Batch::new(), Run::new(), Vec::new());
+) -> Result<Batch, StoreError> {
+    let (mut batch, mut marks) = (Batch::new(), Run::new());
     for RowChange { table, key, value } in changes.others {
         match value {
             Some(mark) if table == Table::PersonalData => marks.push((record_of(&key), mark)),
@@ -43,14 +40,10 @@ pub(super) fn batch(
             None => batch.delete(table.name(), key),
         }
     }
-    let leaves = changes.leaves.into_bytes();
-    match open_tile {
-        Some(tile) => tiles = tile.add(&leaves, &mut batch),
-        None => drop(put_runs(&mut batch, Table::Audit, &leaves)),
-    }
+    put_runs(&mut batch, Table::Audit, &changes.leaves.into_bytes());
     put_personal_data((&mut batch, stored), changes.personal_data, marks)?;
     batch.put(Table::Meta.name(), PLACE_ROW, codec::encode(place));
-    Ok((batch, tiles))
+    Ok(batch)
 }
 
 /// The reverse of [`State::take_changes`]. The records of the audit log must be new, and in order.

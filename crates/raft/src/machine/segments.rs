@@ -3,7 +3,6 @@
 //! A segment is a row of tiles, and has the same bytes on all nodes. So writing a tile again does no harm. The database says
 //! where each tile ends, and has its root.
 
-use super::open_tile::OpenTile;
 use super::proof::SEGMENT_TILES;
 use super::rows::reach;
 use super::runs::{self, Run, decode_run, encode_run};
@@ -14,10 +13,8 @@ use conclave_core::audit::{Hash, Subtree, TILE_LEVEL, leaf_hash, root_over};
 use conclave_core::{AuditSequence, Table};
 use conclave_env::blocking::block_in_place;
 use conclave_env::{Batch, Rows, StoreError};
-use parking_lot::MutexGuard;
 use std::ops::Bound::Included;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use tokio::sync::watch;
 
 pub(super) const TILE_LEAVES: usize = 1 << TILE_LEVEL;
@@ -133,30 +130,6 @@ pub(super) fn move_tiles(slot: &StoreSlot, size: u64) -> Result<(), StoreError> 
 }
 
 impl Machine {
-    /// Has the tile unless a snapshot is arriving, whose tiles are written to the same places. Nothing is applied while the caller holds it.
-    pub(super) fn lock_open_tile(&self) -> Result<MutexGuard<'_, Option<OpenTile>>, StoreError> {
-        let mut tile = self.open_tile.lock();
-        // After a fault, the state may be ahead of its rows.
-        if self.arriving.try_lock().is_err() || self.slot.has_failed() {
-            *tile = None;
-        } else if tile.is_none() {
-            let size = self.state.read().audit().size();
-            let loaded = OpenTile::load(&self.slot, size);
-            *tile = Some(loaded.inspect_err(|error| self.slot.note(error))?);
-        }
-        Ok(tile)
-    }
-
-    /// Moves all complete tiles, and drops what their rows have left in the files. The caller holds `taking`.
-    pub(super) async fn move_leaves(&self) -> Result<(), StoreError> {
-        drop(self.lock_open_tile()?);
-        let moved = count(&*self.slot)?;
-        if self.cleared_tiles.swap(moved, Ordering::Relaxed) != moved {
-            self.slot.erase(Table::Audit.name()).await?;
-        }
-        Ok(())
-    }
-
     /// At most `limit` leaves from `start` on. `rows` are the database, or a checkpoint whose tiles this node has.
     pub(super) fn leaves(
         &self,

@@ -212,7 +212,8 @@ where
         }
         let frame = self.enter(&first);
         let deadline = self.under_way.front().map(UnderWay::deadline);
-        let opening = AppendStream::open(&self.peer.dialer, &self.peer.to, frame);
+        let (follower, address) = (self.peer.to.node, self.peer.to.address());
+        let opening = AppendStream::open(&self.peer.dialer, follower, &address, frame);
         let opened = timeout_at(deadline.unwrap_or_else(Instant::now), opening).await;
         let outgoing = opened.map_err(|_| late(self.within))?;
         self.outgoing = Some(outgoing.map_err(|status| unreachable(&status))?);

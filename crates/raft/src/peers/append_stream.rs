@@ -1,6 +1,5 @@
 //! The gRPC stream of a leader's appends to one follower, and of their answers.
 
-use super::peer::Destination;
 use crate::dialer::{Dialer, Line};
 use crate::limits::{APPENDS_IN_FLIGHT_MAX, STREAM_IDLE_MAX};
 use conclave_core::NodeId;
@@ -24,17 +23,18 @@ pub(super) struct AppendStream {
 impl AppendStream {
     pub(super) async fn open(
         dialer: &Arc<Dialer>,
-        to: &Destination,
+        follower: NodeId,
+        address: &str,
         first: Frame,
     ) -> Result<Self, Status> {
         let (frames, outgoing) = mpsc::channel(APPENDS_IN_FLIGHT_MAX);
         drop(frames.try_send(first));
-        let (mut client, line) = dialer.client(to.node, &to.address());
+        let (mut client, line) = dialer.client(follower, address);
         let opened = client.append(ReceiverStream::new(outgoing)).await;
-        let replies = opened.inspect_err(|status| dialer.note(to.node, &line, status))?;
+        let replies = opened.inspect_err(|status| dialer.note(follower, &line, status))?;
         Ok(Self {
             dialer: Arc::clone(dialer),
-            follower: to.node,
+            follower,
             frames,
             replies: replies.into_inner(),
             line,
