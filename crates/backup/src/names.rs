@@ -39,6 +39,12 @@ pub(crate) struct OwnerName {
 }
 
 impl<'a> BackupName<'a> {
+    /// Whether this was taken after the other, whatever their serials say. Serials repeat if a store goes back in time, and its lost
+    /// files can return.
+    pub(crate) fn is_later_than(&self, other: &Self) -> bool {
+        self.records > other.records && other.before.is_some() && self.before > other.before
+    }
+
     /// `None` unless this is a backup of the cluster with this tag.
     pub fn parse(name: &'a str, tag: &str) -> Option<Self> {
         name.strip_prefix(tag)?

@@ -77,9 +77,16 @@ impl Source {
             };
             record.is_none_or(|record| backup.records <= record && is_ours())
         };
+        let first_own = listing.taken_over_at().unwrap_or(0);
+        let is_overtaken = |backup: &BackupName<'_>| {
+            // Backups of another incarnation may have another log and another clock.
+            let own = listing.backups().filter(|other| other.serial >= first_own);
+            let mut others = own.filter(is_older);
+            record.is_some() && others.any(|other| other.is_later_than(backup))
+        };
         let newest = listing
             .backups()
-            .rfind(is_older)
+            .rfind(|backup| is_older(backup) && !is_overtaken(backup))
             .or(listing.backups().next());
         let Some(name) = newest.map(|backup| backup.name.to_owned()) else {
             let has_backups = listing.files.keys().any(|name| name.ends_with(BACKUP));

@@ -38,7 +38,8 @@ impl Retention<'_> {
                 .any(|serials| serials.contains(&backup.serial));
             successor = Some(backup).filter(|_| is_ours).or(successor);
             // A longer log is from another incarnation, and may have keys that this one lacks.
-            let next = next.filter(|_| backup.records <= last.records);
+            let next =
+                next.filter(|next| backup.records <= last.records && !backup.is_later_than(next));
             let is_replaced = is_early
                 && next.is_some_and(|next| (self.is_uneventful)(backup.records..next.records));
             let is_beyond = self
@@ -166,6 +167,28 @@ mod tests {
             kept(&backups, 1, 48, 35),
             [vec![1, 3, 5], vec![1, 2, 3, 4, 5]]
         );
+    }
+
+    #[test]
+    fn an_older_backup_with_a_higher_serial_replaces_nothing() {
+        let names = [(1, 90, 30), (2, 0, 10), (3, 100, 40)].map(|(serial, hour, size)| {
+            BackupName::format("ab", serial, TimeMs(hour * HOUR_MS), size)
+        });
+        let files = names.iter().map(|name| (name.clone(), File::default()));
+        let listing = Listing {
+            tag: "ab".to_owned(),
+            files: files.collect(),
+        };
+        let retention = Retention {
+            keep: Some(1),
+            undo_ms: 48 * HOUR_MS,
+            is_uneventful: &|_| false,
+        };
+        let now = Clocks {
+            cluster: TimeMs(101 * HOUR_MS),
+            machine: TimeMs(101 * HOUR_MS),
+        };
+        assert!(retention.expired(&listing, &names[2], now).is_empty());
     }
 
     #[test]
