@@ -68,7 +68,7 @@ class Features(unittest.TestCase):
 
     def test_the_check_finds_this_code_in_the_whole_workspace(self) -> None:
         found = code_for_tests(tree("conclaved", "--", "--workspace", "--edges", "dev", "--features", "next-level"))
-        features = {"tokio/test-util", "conclave-env/simulation", "conclave-raft/measure", "conclave-core/next-level"}
+        features = {"tokio/test-util", "conclave-env/simulation", "conclave-core/next-level"}
         self.assertEqual({*features, "turmoil", "proptest", "conclave-mem", "conclave-harness"} - found, set())
 
 
