@@ -88,7 +88,7 @@ OUTPUTS = {
     **options("conclave inventory", cbom="--records 10"),
     **options("conclave key certificate", out="demo/first"),
     **options("conclave key export", out="demo/exportable --to-key demo/first"),
-    **options("conclave import-job create", out="demo --profile app"),
+    **options("conclave import-job create", out="demo --profile app --timeout 60s"),
     "conclave import-job wrap --out": needs(
         lambda world: wrap("--public-key partner.pub --material secret")(world, ""),
         runs("conclave import-job wrap --method rsa2048 --public-key partner.pub --material secret --out {}"),

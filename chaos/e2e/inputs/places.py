@@ -194,7 +194,7 @@ PLACES = [
         "conclave key import --material",
         "private key",
         KEY,
-        then("conclave key import demo/{new} --algorithm ecdsa-p256 --material {}", "key public demo/{new}"),
+        then("conclave key import demo/{new} --algorithm ecdsa-p256 --material {} --timeout 60s", "key public demo/{new}"),
         only=("UTF-16LE with a mark and CRLF",),
     ),
     Place("conclave key import --wrapped", "short binary", wrapped_key, import_wrapped, only=("base64 in UTF-16", "hex")),
@@ -202,7 +202,7 @@ PLACES = [
         "conclave key import-vault <FILE>",
         "Vault key",
         fixed(VAULT_KEY),
-        then("conclave key import-vault demo/{new} {} --hmac", MAC),
+        then("conclave key import-vault demo/{new} {} --hmac --timeout 60s", MAC),
         only=("UTF-16LE with a mark and CRLF",),
     ),
     Place(

@@ -138,7 +138,7 @@ class KeyMaterial(Case):
 
     def test_an_import_warns_of_text_and_keeps_it(self):
         digits = SECRET[:16].hex().encode()
-        done = self.text(f"conclave key import demo/digits --algorithm hmac-sha-256 --material {self.write(digits)}")
+        done = self.text(f"conclave key import demo/digits --algorithm hmac-sha-256 --material {self.write(digits)} --timeout 60s")
         self.assertIn(b"--format hex", done.stderr)
         expected = openssl(f"dgst -sha256 -binary -hmac {digits.decode()} in", MESSAGE)
         self.assertEqual(self.cli(MAC.format(new="digits"))["mac"], expected.hex())

@@ -15,7 +15,8 @@ class Recover(Case):
         data_key = ops("datakey generate demo/first --register")
 
         (ops.home / "known").write_bytes(os.urandom(32))
-        self.assertIn("its custodians must allow", ops.refused("conclave key import demo/first --as-version --material known"))
+        refusal = ops.refused("conclave key import demo/first --as-version --material known --timeout 60s")
+        self.assertIn("its custodians must allow", refusal)
         ops("key rotate demo/second")
         ops(f"datakey delete {data_key['data_key_id']}")
         ops("key destroy demo/first --after 1d --force")

@@ -32,7 +32,7 @@ class SystemAuthorities(Case):
         self.assertIn(ADVICE, ops.refused(migrate, AWS_ENDPOINT_URL=secure))
         ops.run(migrate, AWS_ENDPOINT_URL=secure, AWS_CA_BUNDLE=str(ops.authority / "ca.pem"))
 
-        vault = "conclave key import-vault-mount transit"
+        vault = "conclave key import-vault-mount transit --timeout 60s"
         self.assertIn(ADVICE, ops.refused(vault, VAULT_TOKEN="dummy", VAULT_ADDR=secure))
         self.assertIn("404", ops.refused(vault, VAULT_TOKEN="dummy", VAULT_ADDR=plain))
 
