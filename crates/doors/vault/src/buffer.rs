@@ -11,7 +11,12 @@ pub(crate) struct Buffer<'b>(&'b mut [u8]);
 
 /// Memory for all base64 in a text of this length.
 pub(crate) fn room_for(text_bytes: usize) -> Wiped {
-    Wiped::from(vec![0; base64::decoded_len_estimate(text_bytes)])
+    room_with(text_bytes, 0)
+}
+
+/// Like [`room_for`], with `more` bytes for [`Buffer::take`].
+pub(crate) fn room_with(text_bytes: usize, more: usize) -> Wiped {
+    Wiped::from(vec![0; base64::decoded_len_estimate(text_bytes) + more])
 }
 
 impl<'b> Buffer<'b> {
@@ -27,10 +32,14 @@ impl<'b> Buffer<'b> {
             joined.retain(|byte| !matches!(byte, b'\n' | b'\r'));
             base64.decode_slice(&*joined, self.0)
         });
-        let length = length.ok()?;
-        let (decoded, free) = take(&mut self.0).split_at_mut(length);
+        Some(self.take(length.ok()?))
+    }
+
+    /// The next bytes, with whatever they hold. Panics if there is no room.
+    pub(crate) fn take(&mut self, length: usize) -> &'b mut [u8] {
+        let (taken, free) = take(&mut self.0).split_at_mut(length);
         self.0 = free;
-        Some(decoded)
+        taken
     }
 }
 

@@ -8,6 +8,8 @@ use conclave_door_kit::Answer;
 use sha2::{Digest as _, Sha224, Sha256, Sha384, Sha512};
 use std::collections::BTreeMap;
 
+pub(crate) const DIGEST_BYTES_MAX: usize = 64;
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Hash {
     Sha224,
@@ -40,13 +42,16 @@ impl Hash {
         }
     }
 
-    pub(crate) fn digest(self, input: &[u8]) -> Vec<u8> {
+    /// Returns the part of `room` that has the digest.
+    pub(crate) fn digest<'r>(self, input: &[u8], room: &'r mut [u8; DIGEST_BYTES_MAX]) -> &'r [u8] {
+        let digest = &mut room[..self.digest_bytes()];
         match self {
-            Self::Sha224 => Sha224::digest(input).to_vec(),
-            Self::Sha256 => Sha256::digest(input).to_vec(),
-            Self::Sha384 => Sha384::digest(input).to_vec(),
-            Self::Sha512 => Sha512::digest(input).to_vec(),
+            Self::Sha224 => digest.copy_from_slice(&Sha224::digest(input)),
+            Self::Sha256 => digest.copy_from_slice(&Sha256::digest(input)),
+            Self::Sha384 => digest.copy_from_slice(&Sha384::digest(input)),
+            Self::Sha512 => digest.copy_from_slice(&Sha512::digest(input)),
         }
+        digest
     }
 }
 
@@ -56,7 +61,8 @@ impl Exchange<'_> {
         let hash = Hash::read(&mut self.params, in_path)?;
         let format = Format::read(&mut self.params, Format::Hex)?;
         let input = self.params.long_bytes("input")?;
-        let sum = hash.digest(&input.ok_or(DoorError::Missing("input"))?);
-        Ok(self.answer(&BTreeMap::from([("sum", format.write(&sum))])))
+        let input = input.ok_or(DoorError::Missing("input"))?;
+        let sum = format.write(hash.digest(&input, &mut [0; DIGEST_BYTES_MAX]));
+        Ok(self.answer(&BTreeMap::from([("sum", sum)])))
     }
 }

@@ -4,20 +4,13 @@ use crate::params::Bytes;
 use crate::versioned;
 use base64::engine::general_purpose::{GeneralPurpose, STANDARD};
 use conclave_door_kit::json::Writer;
-use conclave_door_kit::transit::Encrypted;
+use conclave_door_kit::transit::{Encrypted, Proof};
 
 pub(crate) enum Output {
     Ciphertext(Encrypted),
     Plaintext(Bytes),
-    Signature {
-        version: u32,
-        bytes: Vec<u8>,
-        base64: &'static GeneralPurpose,
-    },
-    Hmac {
-        version: u32,
-        bytes: Vec<u8>,
-    },
+    Signature(Proof, &'static GeneralPurpose),
+    Hmac(Proof),
     Validity(bool),
 }
 
@@ -39,11 +32,7 @@ impl Output {
                     &STANDARD,
                 );
             }
-            Self::Signature {
-                version,
-                bytes,
-                base64,
-            } => {
+            Self::Signature(Proof { version, bytes }, base64) => {
                 with_version(r#""signature":"#, version, bytes, base64);
             }
             Self::Plaintext(bytes) => {
@@ -51,7 +40,7 @@ impl Output {
                 out.base64(&STANDARD, bytes);
                 out.raw("\"");
             }
-            Self::Hmac { version, bytes } => {
+            Self::Hmac(Proof { version, bytes }) => {
                 out.raw(r#""hmac":"#);
                 versioned::write(out, *version, bytes, &STANDARD);
             }

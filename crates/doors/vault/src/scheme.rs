@@ -1,30 +1,24 @@
 //! How Vault's parameters for a signature become a scheme of the node, and a message or a digest.
 
+use crate::buffer::Buffer;
 use crate::error::{DoorError, Result};
-use crate::hash::Hash;
+use crate::hash::{DIGEST_BYTES_MAX, Hash};
 use crate::key_view;
 use crate::limits::INPUT_BYTES_MAX;
 use crate::params::Params;
 use base64::engine::general_purpose::{GeneralPurpose, STANDARD, URL_SAFE_NO_PAD};
 use conclave_door_kit::json::RawJson;
+use conclave_door_kit::transit::Method;
 use conclave_proto::v1::{Algorithm, SignatureScheme};
-use std::mem::take;
 
 pub(crate) struct Scheme {
-    pub(crate) of_node: SignatureScheme,
+    pub(crate) method: Method,
     pub(crate) base64: &'static GeneralPurpose,
     /// The length of the digest that the node takes. `None` if it takes the message.
     digest_bytes: Option<usize>,
     hash: Hash,
     is_prehashed: bool,
     is_ecdsa: bool,
-    /// For PSS: a signature verifies whatever the length of its salt is.
-    pub(crate) has_any_salt: bool,
-}
-
-pub(crate) enum Signed {
-    Message(Vec<u8>),
-    Digest(Vec<u8>),
 }
 
 impl Scheme {
@@ -41,7 +35,7 @@ impl Scheme {
         };
         // Go writes `auto` as 0.
         let salt = params.peek("salt_length").and_then(RawJson::text);
-        let has_any_salt = salt.is_none_or(|it| {
+        let any_salt_length = salt.is_none_or(|it| {
             ["", "auto", "0"]
                 .iter()
                 .any(|any| any.eq_ignore_ascii_case(&it))
@@ -61,27 +55,35 @@ impl Scheme {
         // As in OpenBao, Ed25519 takes the input as it is. The parameter stays unread, so the caller is warned.
         let is_prehashed = digest_bytes.is_some() && params.flag("prehashed")? == Some(true);
         Ok(Self {
-            of_node,
+            method: Method::Signature {
+                scheme: of_node,
+                of_digests: digest_bytes.is_some(),
+                any_salt_length,
+            },
             base64,
             digest_bytes,
             hash,
             is_prehashed,
             is_ecdsa: of_node == ecdsa,
-            has_any_salt,
         })
     }
 
-    pub(crate) fn read_input(&self, item: &mut Params) -> Result<Signed> {
+    /// A message, or a digest. A digest takes room in the buffer, beside the input.
+    pub(crate) fn read_input<'b>(
+        &self,
+        item: &mut Params,
+        buffer: &mut Buffer<'b>,
+    ) -> Result<&'b [u8]> {
         item.refuse_text("context", "derived keys for signatures")?;
-        let Some(length) = self.digest_bytes else {
-            let message = item.bytes("input", INPUT_BYTES_MAX)?;
-            let mut message = message.ok_or(DoorError::Missing("input"))?;
-            return Ok(Signed::Message(take(&mut *message)));
-        };
-        let input = item.long_bytes("input")?;
+        let max = self.digest_bytes.map_or(INPUT_BYTES_MAX, |_| usize::MAX);
+        let input = item.slice("input", max, buffer)?;
         let input = input.ok_or(DoorError::Missing("input"))?;
+        let Some(length) = self.digest_bytes else {
+            return Ok(input);
+        };
         if !self.is_prehashed {
-            return Ok(Signed::Digest(fit(&self.hash.digest(&input), length)));
+            let room = &mut [0; DIGEST_BYTES_MAX];
+            return Ok(fit(self.hash.digest(input, room), buffer.take(length)));
         }
         // ECDSA does not name its hash, so some clients name none.
         let is_digest = self.is_ecdsa && [28, 32, 48, 64].contains(&input.len());
@@ -89,7 +91,7 @@ impl Scheme {
             let why = "a prehashed input must be as long as a digest of hash_algorithm";
             return Err(DoorError::invalid("input", why));
         }
-        Ok(Signed::Digest(fit(&input, length)))
+        Ok(fit(input, buffer.take(length)))
     }
 }
 
@@ -119,8 +121,9 @@ fn rsa(params: &mut Params, hash: Hash) -> Result<SignatureScheme> {
 
 /// ECDSA reads the leftmost bytes of a digest as a number (FIPS 186-5, section 6.4.1). Cutting the end, or adding zeros in front,
 /// keeps this number. So a curve works with each hash, although the node takes only digests of the curve's length.
-fn fit(digest: &[u8], length: usize) -> Vec<u8> {
-    let mut fitted = vec![0; length.saturating_sub(digest.len())];
-    fitted.extend(digest.iter().take(length));
+fn fit<'b>(digest: &[u8], fitted: &'b mut [u8]) -> &'b [u8] {
+    let (zeros, number) = fitted.split_at_mut(fitted.len().saturating_sub(digest.len()));
+    zeros.fill(0);
+    number.copy_from_slice(&digest[..number.len()]);
     fitted
 }

@@ -1,7 +1,9 @@
 //! Turns borrowed rows into the messages that they stand for, so that a script expects and answers those.
 
 use crate::Node;
-use conclave_door_kit::transit::{Each, Encrypted, Row, Rows, Transit};
+use conclave_door_kit::transit::{
+    Each, Encrypted, Method, Proof, Row, Rows, SigningRow, SigningRows, Transit,
+};
 use conclave_proto::VAULT_CONTEXT;
 use conclave_proto::v1::{self, crypto_service_server::CryptoService as _};
 use sha2::{Digest as _, Sha256};
@@ -124,6 +126,110 @@ impl Transit for Node {
             batch_re_encrypt_response,
             output
         )
+    }
+
+    async fn sign(&self, request: Request<SigningRows<'_>>) -> Each<Proof> {
+        use v1::batch_sign_request::{Item, item::Input};
+        let proof = |version, bytes| Proof { version, bytes };
+        match request.get_ref().method {
+            Method::Signature {
+                scheme, of_digests, ..
+            } => {
+                let input = if of_digests {
+                    Input::Digest
+                } else {
+                    Input::Message
+                };
+                let item = |row: &SigningRow<'_>| Item {
+                    input: Some(input(row.input.to_vec())),
+                };
+                let group = |key: &str, rows: &[SigningRow<'_>]| v1::BatchSignRequest {
+                    key: key.to_owned(),
+                    version: rows[0].version,
+                    scheme: scheme.into(),
+                    items: rows.iter().map(item).collect(),
+                    ..Default::default()
+                };
+                call!(
+                    self.batch_sign(request, group),
+                    BatchSignRequest,
+                    batch_sign_response,
+                    |made| proof(made.version, made.signature)
+                )
+            }
+            Method::Mac(hash) => {
+                let item = |row: &SigningRow<'_>| v1::batch_generate_mac_request::Item {
+                    message: row.input.to_vec(),
+                };
+                let group = |key: &str, rows: &[SigningRow<'_>]| v1::BatchGenerateMacRequest {
+                    key: key.to_owned(),
+                    version: rows[0].version,
+                    vault_hash: hash.into(),
+                    items: rows.iter().map(item).collect(),
+                    ..Default::default()
+                };
+                call!(
+                    self.batch_generate_mac(request, group),
+                    BatchGenerateMacRequest,
+                    batch_generate_mac_response,
+                    |made| proof(made.version, made.mac)
+                )
+            }
+        }
+    }
+
+    async fn verify(&self, request: Request<SigningRows<'_>>) -> Each<()> {
+        use v1::batch_verify_request::{Item, item::Input};
+        match request.get_ref().method {
+            Method::Signature {
+                scheme,
+                of_digests,
+                any_salt_length,
+            } => {
+                let input = if of_digests {
+                    Input::Digest
+                } else {
+                    Input::Message
+                };
+                let item = |row: &SigningRow<'_>| Item {
+                    input: Some(input(row.input.to_vec())),
+                    signature: row.proof.to_vec(),
+                };
+                let group = |key: &str, rows: &[SigningRow<'_>]| v1::BatchVerifyRequest {
+                    key: key.to_owned(),
+                    version: rows[0].version,
+                    scheme: scheme.into(),
+                    any_salt_length,
+                    items: rows.iter().map(item).collect(),
+                    ..Default::default()
+                };
+                call!(
+                    self.batch_verify(request, group),
+                    BatchVerifyRequest,
+                    batch_verify_response,
+                    drop
+                )
+            }
+            Method::Mac(hash) => {
+                let item = |row: &SigningRow<'_>| v1::batch_verify_mac_request::Item {
+                    message: row.input.to_vec(),
+                    mac: row.proof.to_vec(),
+                };
+                let group = |key: &str, rows: &[SigningRow<'_>]| v1::BatchVerifyMacRequest {
+                    key: key.to_owned(),
+                    version: rows[0].version,
+                    vault_hash: hash.into(),
+                    items: rows.iter().map(item).collect(),
+                    ..Default::default()
+                };
+                call!(
+                    self.batch_verify_mac(request, group),
+                    BatchVerifyMacRequest,
+                    batch_verify_mac_response,
+                    drop
+                )
+            }
+        }
     }
 }
 

@@ -15,7 +15,10 @@ use wire::batch_sign_request::item::Input as ToSign;
 use wire::batch_verify_request::item::Input as ToVerify;
 use zeroize::Zeroizing;
 
-fn input<'a>(caller: &Caller, given: Option<Input<'a>>) -> Result<Input<'a>, ServiceError> {
+pub(super) fn input<'a>(
+    caller: &Caller,
+    given: Option<Input<'a>>,
+) -> Result<Input<'a>, ServiceError> {
     if let Some(Input::Message(message)) = given {
         check_message(caller, message)?;
     }
@@ -23,11 +26,11 @@ fn input<'a>(caller: &Caller, given: Option<Input<'a>>) -> Result<Input<'a>, Ser
     given.ok_or_else(|| ServiceError::invalid("input", rule))
 }
 
-fn scheme_of(asked: i32) -> impl Fn(Algorithm) -> Result<Scheme, ServiceError> {
+pub(super) fn scheme_of(asked: i32) -> impl Fn(Algorithm) -> Result<Scheme, ServiceError> {
     move |algorithm| convert::scheme(asked, algorithm)
 }
 
-fn vault_hash(value: i32) -> Result<Option<HmacHash>, ServiceError> {
+pub(super) fn vault_hash(value: i32) -> Result<Option<HmacHash>, ServiceError> {
     Ok(
         match value
             .try_into()

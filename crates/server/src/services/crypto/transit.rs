@@ -1,5 +1,7 @@
 //! The batch calls of the door for Vault, with borrowed rows. Only the reading of the request differs from [`super::messages`].
 
+mod proofs;
+
 use super::batches::{each, read_items};
 use super::messages::{foreign_message, message, plaintext};
 use super::{CryptoApi, check_size, note_call};
@@ -10,9 +12,9 @@ use crate::uses::{
     Chosen, Decrypt, DecryptForeign, EncryptAsVault, Format, Moved, Named, ReEncrypt, Results, Use,
     hashed, version_of,
 };
-use conclave_core::EncryptionContext;
+use conclave_core::{Direction, EncryptionContext};
 use conclave_crypto::SecretBytes;
-use conclave_door_kit::transit::{Each, Encrypted, Row, Rows, Transit};
+use conclave_door_kit::transit::{Each, Encrypted, Proof, Row, Rows, SigningRows, Transit};
 use tonic::Request;
 use zeroize::Zeroizing;
 
@@ -110,6 +112,15 @@ impl Transit for CryptoApi {
                 .await,
         )?
         .collect())
+    }
+
+    async fn sign(&self, request: Request<SigningRows<'_>>) -> Each<Proof> {
+        Ok(each(self.prove(request, Direction::Protect).await?)?.collect())
+    }
+
+    async fn verify(&self, request: Request<SigningRows<'_>>) -> Each<()> {
+        let results = each(self.prove(request, Direction::Process).await?)?;
+        Ok(results.map(|result| result.map(drop)).collect())
     }
 }
 
