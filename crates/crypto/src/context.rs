@@ -6,8 +6,11 @@ use ring::digest;
 /// Format: u32 count, then for each pair, in the order of the names: u32 length, name, u32 length, value. All numbers
 /// are big-endian, all text is UTF-8.
 pub fn canonical(context: &EncryptionContext) -> Vec<u8> {
-    let mut out = number(context.len()).to_vec();
-    for part in context.iter().flat_map(|(name, value)| [name, value]) {
+    let parts = || context.iter().flat_map(|(name, value)| [name, value]);
+    let bytes = parts().map(|part| part.len().saturating_add(4));
+    let mut out = Vec::with_capacity(bytes.fold(4, usize::saturating_add));
+    out.extend_from_slice(&number(context.len()));
+    for part in parts() {
         out.extend_from_slice(&number(part.len()));
         out.extend_from_slice(part.as_bytes());
     }
