@@ -39,10 +39,11 @@ pub const PEER_WINDOW_BYTES: u32 = 128 << 10;
 pub const LINE_SPARE_TASKS_MAX: usize = 16;
 /// After this time without an append, a leader closes its stream to the follower. So an idle stream needs no pings.
 pub const STREAM_IDLE_MAX: Duration = Duration::from_secs(2);
-/// How long the news of a commit waits for entries that can carry it.
+/// How long the news of a commit waits for entries that can carry it, if the follower has callers.
 pub const COMMIT_NEWS_HELD_MAX: Duration = Duration::from_millis(2);
 
-/// How long entries for a spare follower wait for more. If another follower stalls, one commit takes this much longer.
+/// How long entries for a spare follower wait for more. If another follower stalls, one commit takes this much longer. A follower
+/// without callers waits as long for the news of a commit.
 pub const ENTRIES_HELD_MAX: Duration = Duration::from_millis(10);
 /// Entries with this many bytes wait no longer.
 pub const HELD_BYTES_MAX: usize = 64 << 10;

@@ -18,8 +18,9 @@ use futures::{Stream, StreamExt as _};
 use openraft::errors::RPCError;
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use std::collections::VecDeque;
+use std::pin::Pin;
 use std::time::Duration;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, Sleep, sleep, timeout_at};
 use tonic::Status;
 
 type AppendReply = Rpc<AppendResult<Types>>;
@@ -47,6 +48,7 @@ where
         entries_came_at: None,
         told: None,
         has_failed: false,
+        alarm: Box::pin(sleep(STREAM_IDLE_MAX)),
     };
     let answers = stream::unfold(appends, |mut appends| async move {
         appends.next().await.map(|answer| (answer, appends))
@@ -90,6 +92,8 @@ struct Appends<S> {
     /// The last commit that the follower was told of, and when it first was.
     told: Option<(Option<LogId>, Instant)>,
     has_failed: bool,
+    /// May ring too early. It is set again only if it would be late, because setting a near timer wakes another thread.
+    alarm: Pin<Box<Sleep>>,
 }
 
 impl<S> Appends<S>
@@ -107,6 +111,7 @@ where
 
     /// Sends requests until one is answered. Dropping this future loses nothing.
     async fn work(&mut self) -> Option<AppendReply> {
+        let idle_end = Instant::now() + STREAM_IDLE_MAX;
         loop {
             let Some(outgoing) = &mut self.outgoing else {
                 let first = self.requests.next().await?;
@@ -124,20 +129,20 @@ where
                 }
                 return None;
             }
-            let end = deadline.unwrap_or_else(|| Instant::now() + STREAM_IDLE_MAX);
+            let hold = hold.filter(|_| has_room);
+            let due = hold.into_iter().chain(deadline).min().unwrap_or(idle_end);
+            if self.alarm.is_elapsed() || due < self.alarm.deadline() {
+                self.alarm.as_mut().reset(due);
+            }
             tokio::select! {
                 biased;
                 reply = outgoing.reply() => return Some(self.take(reply)),
                 request = self.requests.next(), if has_room && !self.requests.is_done() => {
                     self.send_or_hold(request);
                 }
-                () = sleep_until(hold.unwrap_or(end)), if has_room && hold.is_some() => {
-                    if let Some(first) = self.held.as_ref().and_then(|(it, _)| it.entries.first()) {
-                        self.peer.spares.note_waited(self.peer.to.node, first.log_id.index);
-                    }
-                    self.send_held();
-                }
-                () = sleep_until(end) => match self.under_way.front() {
+                () = &mut self.alarm => match self.under_way.front() {
+                    _ if self.alarm.deadline() < due => {}
+                    _ if hold == Some(due) => self.end_hold(),
                     Some(oldest) => return Some(Err(late(oldest.patience).into())),
                     None => self.outgoing = None,
                 },
@@ -152,12 +157,12 @@ where
             return self.send_held();
         };
         let (now, has_entries) = (Instant::now(), !request.entries.is_empty());
-        let mut until = now
-            + if has_entries {
-                ENTRIES_HELD_MAX
-            } else {
-                COMMIT_NEWS_HELD_MAX
-            };
+        let (spares, follower) = (&self.peer.spares, self.peer.to.node);
+        let mut until = if has_entries || !spares.has_callers(follower) {
+            now + ENTRIES_HELD_MAX
+        } else {
+            now + COMMIT_NEWS_HELD_MAX
+        };
         // The requests of one stream have one vote, and each follows the one before.
         if let Some((mut held, earlier)) = self.held.take() {
             if !has_entries || !held.entries.is_empty() {
@@ -170,8 +175,7 @@ where
             // After a pause, no more entries are likely to come.
             let is_busy =
                 (self.entries_came_at.replace(now)).is_some_and(|it| now - it < ENTRIES_HELD_MAX);
-            let is_spare = self.peer.spares.contains(self.peer.to.node);
-            if !is_busy || !is_spare || bytes_of(&request) >= HELD_BYTES_MAX {
+            if !is_busy || !spares.contains(follower) || bytes_of(&request) >= HELD_BYTES_MAX {
                 self.withhold_commit(&mut request, now);
                 return self.send(&request);
             }
@@ -188,6 +192,13 @@ where
         {
             request.leader_commit = commit;
         }
+    }
+
+    fn end_hold(&mut self) {
+        if let Some(first) = self.held.as_ref().and_then(|(it, _)| it.entries.first()) {
+            (self.peer.spares).note_waited(self.peer.to.node, first.log_id.index);
+        }
+        self.send_held();
     }
 
     fn send_held(&mut self) {
