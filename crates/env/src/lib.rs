@@ -20,6 +20,7 @@ pub mod network;
 pub mod os;
 #[cfg(feature = "simulation")]
 pub mod power;
+mod repoll;
 pub mod store;
 pub mod task_group;
 mod turns;
@@ -33,6 +34,7 @@ pub use network::{
     Audience, Chain, Credential, CredentialKind, Expect, Incoming, Io, Network, Remote,
     RemoteIdentity,
 };
+pub use repoll::repoll;
 use std::sync::Arc;
 pub use store::{Batch, Database, Rows, Storage, Store, StoreError, Tables};
 pub use task_group::TaskGroup;

@@ -3,22 +3,23 @@
 //! A commit passes through about ten futures. If each is a task, tokio wakes another thread whenever two of them are ready. In a group,
 //! a future that wakes another one only puts it into a queue. In return, a member must not block: it calls [`leave`] first.
 
+use crate::repoll;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
 use std::cell::Cell;
 use std::future::{pending, poll_fn};
+use std::mem::{replace, take};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Wake, Waker, ready};
+use std::task::{Context, Poll, Waker};
 use tokio::sync::oneshot;
-use tokio::task::coop::poll_proceed;
 
 /// Clones are the same group. Its task runs as long as it has members.
 #[derive(Clone, Default)]
-pub struct TaskGroup(Arc<Shared>);
+pub struct TaskGroup(Arc<Mutex<Inbox>>);
 
 /// The output of a future, or an error if the future has panicked. Dropping this does not end the future.
 pub type Spawned<T> = oneshot::Receiver<T>;
@@ -30,14 +31,10 @@ tokio::task_local! {
 }
 
 #[derive(Default)]
-struct Shared(Mutex<Inbox>);
-
-#[derive(Default)]
 struct Inbox {
     new: Vec<Member>,
     has_task: bool,
-    is_woken: bool,
-    /// `None` while the task runs. Waking a running task would make tokio offer it to another thread.
+    /// Of the task. It never changes, because [`repoll`] has one waker.
     waker: Option<Waker>,
 }
 
@@ -57,19 +54,20 @@ impl TaskGroup {
     }
 
     fn add(&self, future: BoxFuture<'static, ()>) {
-        let has_task = {
-            let mut inbox = self.0.0.lock();
+        let (has_task, waker) = {
+            let mut inbox = self.0.lock();
             inbox.new.push(Member(future));
-            std::mem::replace(&mut inbox.has_task, true)
+            (replace(&mut inbox.has_task, true), inbox.waker.take())
         };
-        if has_task {
-            self.0.wake_by_ref();
-        } else {
-            tokio::spawn(self.scope(Task {
-                shared: Arc::clone(&self.0),
+        if let Some(waker) = waker {
+            waker.wake();
+        }
+        if !has_task {
+            tokio::spawn(self.scope(repoll(Task {
+                inbox: Arc::clone(&self.0),
                 members: FuturesUnordered::new(),
                 has_ended: false,
-            }));
+            })));
         }
     }
 }
@@ -114,25 +112,8 @@ fn with_output<T: Send + 'static>(
     (future.map(|it| drop(sender.send(it))).boxed(), output)
 }
 
-impl Wake for Shared {
-    fn wake(self: Arc<Self>) {
-        self.wake_by_ref();
-    }
-
-    fn wake_by_ref(self: &Arc<Self>) {
-        let waker = {
-            let mut inbox = self.0.lock();
-            inbox.is_woken = true;
-            inbox.waker.take()
-        };
-        if let Some(waker) = waker {
-            waker.wake();
-        }
-    }
-}
-
 struct Task {
-    shared: Arc<Shared>,
+    inbox: Arc<Mutex<Inbox>>,
     members: FuturesUnordered<Member>,
     has_ended: bool,
 }
@@ -142,28 +123,19 @@ impl Future for Task {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         let this = &mut *self;
-        let waker = Waker::from(Arc::clone(&this.shared));
-        loop {
-            // So members that keep waking each other cannot keep the thread.
-            ready!(poll_proceed(context)).made_progress();
-            {
-                let mut inbox = this.shared.0.lock();
-                (inbox.is_woken, inbox.waker) = (false, None);
-                this.members.extend(inbox.new.drain(..));
-            }
-            let mut inner = Context::from_waker(&waker);
-            while this.members.poll_next_unpin(&mut inner) == Poll::Ready(Some(())) {}
-            let mut inbox = this.shared.0.lock();
-            if inbox.is_woken || !inbox.new.is_empty() {
-                continue;
-            }
-            if this.members.is_empty() {
-                (inbox.has_task, this.has_ended) = (false, true);
-                return Poll::Ready(());
-            }
-            inbox.waker = Some(context.waker().clone());
+        {
+            let mut inbox = this.inbox.lock();
+            this.members.extend(inbox.new.drain(..));
+            inbox.waker.get_or_insert_with(|| context.waker().clone());
+        }
+        while this.members.poll_next_unpin(context) == Poll::Ready(Some(())) {}
+        let mut inbox = this.inbox.lock();
+        // A new member has woken this task.
+        if !this.members.is_empty() || !inbox.new.is_empty() {
             return Poll::Pending;
         }
+        (inbox.has_task, inbox.waker, this.has_ended) = (false, None, true);
+        Poll::Ready(())
     }
 }
 
@@ -171,7 +143,7 @@ impl Future for Task {
 impl Drop for Task {
     fn drop(&mut self) {
         if !self.has_ended {
-            let inbox = std::mem::take(&mut *self.shared.0.lock());
+            let inbox = take(&mut *self.inbox.lock());
             drop(inbox);
         }
     }
@@ -189,7 +161,7 @@ impl Future for Member {
         });
         match polled {
             Ok(Poll::Pending) if is_leaving => {
-                tokio::spawn(std::mem::replace(&mut self.0, pending().boxed()));
+                tokio::spawn(repoll(replace(&mut self.0, pending().boxed())));
             }
             Ok(polled) => return polled,
             // The other members go on, and the runtime sees a task that has panicked.

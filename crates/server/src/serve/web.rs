@@ -20,7 +20,7 @@ use conclave_door_aws as aws;
 use conclave_door_azure as azure;
 use conclave_door_json::{OPENAPI_PATH, openapi};
 use conclave_door_vault as vault;
-use conclave_env::{Incoming, Io};
+use conclave_env::{Incoming, Io, repoll};
 use conclave_proto::peer::v1::forward_service_server::ForwardServiceServer;
 use conclave_proto::peer::v1::link_service_server::LinkServiceServer;
 use http::header::CONTENT_TYPE;
@@ -171,7 +171,8 @@ impl Port {
 
     pub(super) async fn run(self, incoming: Incoming, stopping: watch::Receiver<bool>) {
         let port = Arc::new(self);
-        let serve = |io, stopping| port.clone().serve(io, stopping);
+        // hyper wakes its own task for each request.
+        let serve = |io, stopping| repoll(port.clone().serve(io, stopping));
         super::each_connection(port.context.clone(), incoming, stopping, serve).await;
     }
 
