@@ -164,21 +164,8 @@ pub const HSM_START_MAX: Duration = Duration::from_secs(10);
 pub const BATCH_RECORDS_MAX: usize = 1_024;
 pub const BATCH_BYTES_MAX: usize = 256 * 1024;
 pub const BATCHES_IN_FLIGHT_MAX: usize = 4;
-/// After this time a batch no longer keeps the next one waiting.
-pub const BATCH_STAGGER: Duration = Duration::from_millis(5);
-/// After [`SLOW_COMMITS_MIN`] commits in a row that took this long, no batch waits for the one before.
-pub const SLOW_COMMIT: Duration = Duration::from_millis(2);
-pub const SLOW_COMMITS_MIN: u32 = 64;
-/// Such a batch first lets other tasks run, at most this often, because they may add their records.
+/// While another batch is under way, a batch first lets other tasks run, at most this often, because they may add their records.
 pub const GATHER_YIELDS_MAX: u32 = 8;
-/// A batch waits for callers who have just got an answer: twice as long as the last batch took, but at least this long.
-pub const GATHER_MIN: Duration = Duration::from_millis(3);
-/// A batch waits at most this long for callers who have just got an answer.
-pub const GATHER_MAX: Duration = Duration::from_millis(10);
-/// A batch waits only if the last batch had at least this many callers.
-pub const GATHER_CALLERS_MIN: usize = 8;
-/// After pauses that brought no records, at most this many pauses are skipped.
-pub const GATHERS_SKIPPED_MAX: u32 = 64;
 /// Bytes of one principal's records and writes on their way into the log. With more, the principal waits.
 pub const LOG_BYTES_EACH: usize = 64 * 1024;
 /// A write counts for at least this many bytes, because `apply` takes longer for it than for a use.

@@ -1,25 +1,17 @@
-//! Group commit: while one batch is being committed, the next one fills. A batch costs much more than a record, so one batch at
-//! a time is best. If the nodes are far apart and all commits take long, the next batch does not wait for it.
-//!
-//! Callers who have just got an answer often call again a moment later. Without a short pause, the next batch begins
-//! without them. From then on the callers form two groups, and twice as many batches are committed.
+//! Group commit: a batch takes all items that wait. A few batches may be under way, so that the cores go on with other callers while the
+//! disks and the network work (docs/adr/0100).
 
 use crate::error::ServiceError;
 use crate::limits::{
-    BATCH_BYTES_MAX, BATCH_PATIENCE, BATCH_RECORDS_MAX, BATCH_STAGGER, BATCHES_IN_FLIGHT_MAX,
-    GATHER_CALLERS_MIN, GATHER_MAX, GATHER_MIN, GATHER_YIELDS_MAX, GATHERS_SKIPPED_MAX,
-    SLOW_COMMIT, SLOW_COMMITS_MIN,
+    BATCH_BYTES_MAX, BATCH_PATIENCE, BATCH_RECORDS_MAX, BATCHES_IN_FLIGHT_MAX, GATHER_YIELDS_MAX,
 };
 use conclave_env::task_group::spawn;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use std::future::ready;
-use std::pin::pin;
-use std::time::Duration;
 use tokio::sync::mpsc::{self, error::TrySendError};
-use tokio::sync::oneshot::error::RecvError;
 use tokio::task::yield_now;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
 /// Items that wait for a batch.
 pub(super) struct Queue<T>(mpsc::Sender<Pending<T>>);
@@ -90,53 +82,29 @@ async fn run<T, F: Future<Output = ()> + Send + 'static>(
     commit: impl Fn(u64, Vec<T>, Instant) -> F,
 ) {
     let mut batches = FuturesUnordered::new();
-    let mut company = Company::default();
-    let mut number = 0;
-    let mut begun = Instant::now();
     let mut left_over = None;
+    let mut number = 0;
     loop {
         let first = tokio::select! {
             biased;
+            Some(_) = batches.next() => continue,
             () = ready(()), if left_over.is_some() => left_over.take(),
-            Some(answered) = batches.next() => {
-                company.note(&answered, items.len());
-                continue;
-            }
             first = items.recv() => first,
         };
         let Some(first) = first else { break };
         let mut filling = Filling::begin(first);
-        // The next batch waits for those under way, but not long after the last of them began.
-        while !batches.is_empty() {
-            let has_room = batches.len() < BATCHES_IN_FLIGHT_MAX;
-            if has_room && company.slow_commits >= SLOW_COMMITS_MIN {
-                filling.take_ready(&mut items).await;
-                break;
-            }
-            tokio::select! {
-                biased;
-                Some(answered) = batches.next() => {
-                    filling.take_waiting(&mut items);
-                    company.note(&answered, filling.batch.len());
-                }
-                () = sleep_until(begun + BATCH_STAGGER), if has_room => break,
-            }
+        if batches.len() >= BATCHES_IN_FLIGHT_MAX {
+            batches.next().await;
         }
-        company.gather(&mut filling, &mut items).await;
+        // A lone caller waits for nobody.
+        if !batches.is_empty() {
+            filling.take_ready(&mut items).await;
+        }
         filling.take_waiting(&mut items);
-        begun = Instant::now();
         left_over = filling.left_over;
-        let (callers, deadline) = (
-            filling.batch.len(),
-            filling.latest.min(begun + BATCH_PATIENCE),
-        );
-        let committing = commit(number, filling.batch, deadline);
+        let deadline = filling.latest.min(Instant::now() + BATCH_PATIENCE);
+        batches.push(spawn(commit(number, filling.batch, deadline)));
         number += 1;
-        batches.push(spawn(async move {
-            committing.await;
-            let took = begun.elapsed();
-            Answered { callers, took }
-        }));
     }
     while batches.next().await.is_some() {}
 }
@@ -197,88 +165,11 @@ impl<T> Filling<T> {
     }
 }
 
-/// A batch whose callers have their answers.
-struct Answered {
-    callers: usize,
-    /// From the beginning of the batch to its answers.
-    took: Duration,
-}
-
-/// Decides how long a batch waits for callers who have just got an answer. If they do not call again, pauses become
-/// rare.
-#[derive(Default)]
-struct Company {
-    /// How many callers the next batch waits for, and until when.
-    expected: Option<(usize, Instant)>,
-    /// Pauses skipped since the last pause.
-    skipped: u32,
-    /// Pauses to skip before the next one.
-    skip: u32,
-    /// In a row. Load makes many commits slow, but a distance or a slow disk makes all of them slow.
-    slow_commits: u32,
-}
-
-impl Company {
-    /// Call this when a batch was answered. `waiting` is the number of callers in the queue.
-    fn note(&mut self, answered: &Result<Answered, RecvError>, waiting: usize) {
-        if let Ok(Answered { callers, took }) = answered {
-            self.answered(*callers, waiting, *took);
-        }
-    }
-
-    fn answered(&mut self, callers: usize, waiting: usize, took: Duration) {
-        self.slow_commits = if took < SLOW_COMMIT {
-            0
-        } else {
-            self.slow_commits.saturating_add(1)
-        };
-        if callers < GATHER_CALLERS_MIN {
-            return;
-        }
-        if self.skipped < self.skip {
-            self.skipped += 1;
-            return;
-        }
-        // Expects only seven of eight: some callers have finished.
-        let expected = waiting + callers - callers / 8;
-        // If a commit takes long because the CPU is busy, callers need longer too.
-        let patience = (2 * took).clamp(GATHER_MIN, GATHER_MAX);
-        self.expected = Some((expected, Instant::now() + patience));
-    }
-
-    async fn gather<T>(
-        &mut self,
-        filling: &mut Filling<T>,
-        items: &mut mpsc::Receiver<Pending<T>>,
-    ) {
-        let Some((expected, until)) = self.expected.take() else {
-            return;
-        };
-        let mut patience = pin!(sleep_until(until));
-        while filling.batch.len() < expected && filling.has_room() {
-            tokio::select! {
-                biased;
-                next = items.recv() => match next {
-                    Some(next) => filling.push(next),
-                    None => return,
-                },
-                () = &mut patience => {
-                    self.skip = (self.skip * 2).clamp(1, GATHERS_SKIPPED_MAX);
-                    self.skipped = 0;
-                    return;
-                }
-            }
-        }
-        self.skip = 0;
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::time::Duration;
     use tokio::time::sleep;
-
-    const QUICK: Duration = Duration::from_micros(500);
 
     fn pending() -> Pending<()> {
         Pending {
@@ -291,112 +182,25 @@ mod tests {
         }
     }
 
-    fn hand_in(to: &mpsc::Sender<Pending<()>>, records: usize) {
-        for _ in 0..records {
-            assert!(to.try_send(pending()).is_ok());
-        }
-    }
-
-    /// The size of the next batch, and whether it paused in vain.
-    async fn next(company: &mut Company, from: &mut mpsc::Receiver<Pending<()>>) -> (usize, bool) {
-        let before = Instant::now();
-        let mut filling = Filling::begin(pending());
-        company.gather(&mut filling, from).await;
-        filling.take_waiting(from);
-        (filling.batch.len(), before.elapsed() >= GATHER_MIN)
-    }
-
     #[tokio::test(start_paused = true)]
-    async fn a_batch_waits_for_those_who_come_back() {
-        let (to, mut from) = mpsc::channel(BATCH_RECORDS_MAX);
-        let mut company = Company::default();
-        hand_in(&to, 4);
-        company.answered(32, 5, QUICK);
-        let later = to.clone();
-        let coming = tokio::spawn(async move {
-            for _ in 0..4 {
-                yield_now().await;
-                hand_in(&later, 7);
-            }
-        });
-        assert_eq!(next(&mut company, &mut from).await, (33, false));
-        coming.await.unwrap();
-        assert_eq!(company.skip, 0);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn nobody_waits_for_a_few_callers() {
-        let (to, mut from) = mpsc::channel(BATCH_RECORDS_MAX);
-        let mut company = Company::default();
-        company.answered(GATHER_CALLERS_MIN - 1, 1, QUICK);
-        hand_in(&to, 2);
-        assert_eq!(next(&mut company, &mut from).await, (3, false));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn pauses_in_vain_become_rare() {
-        let (_to, mut from) = mpsc::channel(BATCH_RECORDS_MAX);
-        let mut company = Company::default();
-        let mut pauses = 0;
-        for _ in 0..1_000 {
-            company.answered(GATHER_CALLERS_MIN, 1, QUICK);
-            let (size, has_paused) = next(&mut company, &mut from).await;
-            assert_eq!(size, 1);
-            pauses += usize::from(has_paused);
-        }
-        assert!((10..30).contains(&pauses), "{pauses} pauses");
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn patience_grows_with_what_committing_takes_and_is_bounded() {
-        let (_to, mut from) = mpsc::channel(BATCH_RECORDS_MAX);
-        for (took, patience) in [
-            (QUICK, GATHER_MIN),
-            (3 * QUICK, GATHER_MIN),
-            (GATHER_MAX, GATHER_MAX),
-        ] {
-            let mut company = Company::default();
-            company.answered(GATHER_CALLERS_MIN, 1, took);
-            let before = Instant::now();
-            let mut filling = Filling::begin(pending());
-            company.gather(&mut filling, &mut from).await;
-            let waited = before.elapsed();
-            assert!(waited >= patience && waited < patience + Duration::from_millis(2));
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_full_batch_waits_for_nobody() {
-        let (to, mut from) = mpsc::channel(2 * BATCH_RECORDS_MAX);
-        let mut company = Company::default();
-        company.answered(2 * BATCH_RECORDS_MAX, 1, QUICK);
-        hand_in(&to, BATCH_RECORDS_MAX);
-        assert_eq!(
-            next(&mut company, &mut from).await,
-            (BATCH_RECORDS_MAX, false)
-        );
-        assert_eq!(from.len(), 1);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_batch_waits_for_the_one_before_unless_all_commits_are_slow() {
+    async fn only_a_few_batches_are_under_way_and_the_next_takes_all_that_have_waited() {
         let (began, mut beginnings) = mpsc::unbounded_channel();
-        let (queue, running) = Queue::new(8, move |_, _: Vec<()>, _| {
-            began.send(Instant::now()).unwrap();
-            sleep(2 * SLOW_COMMIT)
+        let (start, commit_time) = (Instant::now(), Duration::from_secs(1));
+        let (queue, running) = Queue::new(8, move |_, batch: Vec<()>, _| {
+            began.send((start.elapsed(), batch.len())).unwrap();
+            sleep(commit_time)
         });
         tokio::spawn(running);
-        let mut waits = Vec::new();
-        for _ in 0..SLOW_COMMITS_MIN {
-            for _ in 0..2 {
-                let now = Instant::now();
-                queue.push((), Size::default(), now).unwrap();
-                waits.push(beginnings.recv().await.unwrap() - now);
-            }
-            sleep(GATHER_MAX).await;
+        let push = || queue.push((), Size::default(), start).unwrap();
+        for _ in 0..BATCHES_IN_FLIGHT_MAX {
+            push();
+            assert_eq!(beginnings.recv().await, Some((Duration::ZERO, 1)));
         }
-        assert!(waits[1] >= SLOW_COMMIT, "{waits:?}");
-        assert_eq!(waits.last(), Some(&Duration::ZERO));
+        for _ in 0..5 {
+            push();
+            sleep(commit_time / 10).await;
+        }
+        assert_eq!(beginnings.recv().await, Some((commit_time, 5)));
     }
 
     /// `apply` refuses a batch with more records.
