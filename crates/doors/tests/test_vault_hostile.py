@@ -34,6 +34,17 @@ class RawCase(VaultCase):
 
 
 class Hostile(RawCase):
+    def test_many_bodies_just_below_the_long_ones_wait_and_are_not_refused(self) -> None:
+        self.transit.create_key("k")
+        body = json.dumps({"input": "A" * 250_000}).encode()
+        connections = [self.connection() for _ in range(64)]
+        for connection in connections:
+            headers = {"X-Vault-Token": self.token, "Content-Length": str(len(body))}
+            connection.request("POST", f"/v1/{self.keyring}/hmac/k", body[:-1], headers)
+        for connection in connections:
+            connection.send(body[-1:])
+        self.assertEqual([it.getresponse().status for it in connections], [200] * len(connections))
+
     def refused(self, status: int, path: str, body: dict | bytes, token: str = "", hides: str = TEXT) -> str:
         seen, text = self.post(path, body, token)
         self.assertEqual(seen, status, f"{path}: {text}")

@@ -109,6 +109,9 @@ pub const ARRIVING_MEMORY_FACTOR: usize = 2;
 /// Bytes of one principal's long bodies that doors work on at once. All principals together have twice as many, and others wait for
 /// their turn. With [`DOOR_MEMORY_FACTOR`], this bounds the memory beside [`REQUESTS_BYTES_MAX`].
 pub const LONG_BODIES_BYTES_EACH: usize = 6 * 1024 * 1024;
+/// If a principal holds this much memory, its shorter bodies wait for their turn too. Otherwise they would use up its share before long
+/// ones do.
+pub const TURNLESS_MEMORY_EACH: usize = REQUESTS_BYTES_MAX / 8;
 /// A node discards a refused body up to this length, so that its sender gets the answer. A longer body ends its connection.
 pub const DISCARDED_BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// How long a node waits for the next piece of such a body.

@@ -10,7 +10,7 @@ use crate::error::ServiceError;
 use crate::limits::{
     ARRIVING_MEMORY_FACTOR, BODY_GROWTH_FACTOR, DEADLINE_DEFAULT, DOOR_MEMORY_FACTOR,
     SHORT_BODY_BYTES, SHORT_BODY_TIME, SMALL_ANSWER_BYTES_MAX, SMALL_REQUEST_BYTES_MAX,
-    UNPROVED_BYTES_MAX,
+    TURNLESS_MEMORY_EACH, UNPROVED_BYTES_MAX,
 };
 use crate::login::{holder_of_token, read_secret, read_token};
 use crate::time::system_time;
@@ -143,7 +143,7 @@ impl Passage<'_> {
         now: SystemTime,
     ) -> Result<Response<Body>, ServiceError> {
         let bytes_max = self.door.body_bytes_max(&head);
-        let (admitted, body, for_body) = match proof {
+        let (admitted, body, mut for_body) = match proof {
             Proof::Needless => {
                 let visit = self.visit(head, Wiped::default(), None, now);
                 return Ok(send(self.door.answer(visit).await, [None, None]));
@@ -189,7 +189,9 @@ impl Passage<'_> {
             Proof::Signed(signature) => self.admit_signed(signature, body, bytes_max).await?,
         };
         let principal = admitted.party.principal();
-        let turn = self.await_turn(principal, body.len()).await?;
+        let turn = self
+            .await_turn(principal, body.len(), &mut for_body)
+            .await?;
         give_way(&self.context.reading, principal, body.len()).await;
         let (mut visit, attempt) = (
             self.visit(head, body, Some(&admitted), now),
@@ -234,13 +236,6 @@ impl Passage<'_> {
             self.context
                 .grow_memory(principal, &mut memory, room * ARRIVING_MEMORY_FACTOR)?;
             if let Some(body) = body.read(room).await? {
-                if body.len() <= SMALL_REQUEST_BYTES_MAX {
-                    self.context.grow_memory(
-                        principal,
-                        &mut memory,
-                        body.len() * DOOR_MEMORY_FACTOR,
-                    )?;
-                }
                 return Ok((admitted, body, memory));
             }
             if room == last {
@@ -252,13 +247,20 @@ impl Passage<'_> {
         }
     }
 
-    /// A long body has only the memory of its buffer. Its turn stands for the memory that the door needs.
+    /// A short body gets the memory that the door needs, while its caller holds little. Any other has only the memory of its buffer, and
+    /// its turn stands for the rest.
     async fn await_turn(
         &self,
         principal: &PrincipalName,
         bytes: usize,
+        memory: &mut Portion,
     ) -> Result<Option<Turn>, ServiceError> {
-        if bytes <= SMALL_REQUEST_BYTES_MAX {
+        let needed = bytes * DOOR_MEMORY_FACTOR;
+        if needed <= memory.amount()
+            || (bytes <= SMALL_REQUEST_BYTES_MAX
+                && self.context.memory.taken_by(principal) < TURNLESS_MEMORY_EACH
+                && self.context.grow_memory(principal, memory, needed).is_ok())
+        {
             return Ok(None);
         }
         let asker = Asker {

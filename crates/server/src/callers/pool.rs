@@ -63,6 +63,11 @@ impl Pool {
         self.0.total
     }
 
+    pub(crate) fn taken_by(&self, principal: &PrincipalName) -> usize {
+        let taken = self.0.taken.lock();
+        taken.by_each.get(principal).copied().unwrap_or(0)
+    }
+
     /// By all principals together.
     pub(crate) fn taken(&self) -> usize {
         self.0.taken.lock().by_all
