@@ -143,7 +143,7 @@ impl Passage<'_> {
         now: SystemTime,
     ) -> Result<Response<Body>, ServiceError> {
         let bytes_max = self.door.body_bytes_max(&head);
-        let (admitted, body, mut for_body) = match proof {
+        let (admitted, body, mut memory) = match proof {
             Proof::Needless => {
                 let visit = self.visit(head, Wiped::default(), None, now);
                 return Ok(send(self.door.answer(visit).await, [None, None]));
@@ -189,9 +189,7 @@ impl Passage<'_> {
             Proof::Signed(signature) => self.admit_signed(signature, body, bytes_max).await?,
         };
         let principal = admitted.party.principal();
-        let turn = self
-            .await_turn(principal, body.len(), &mut for_body)
-            .await?;
+        let turn = self.await_turn(principal, body.len(), &mut memory).await?;
         give_way(&self.context.reading, principal, body.len()).await;
         let (mut visit, attempt) = (
             self.visit(head, body, Some(&admitted), now),
@@ -206,7 +204,7 @@ impl Passage<'_> {
                 .await?;
         }
         // The body is gone, and the answer takes its place.
-        drop(for_body);
+        drop(memory);
         let bytes = answer.body().capacity();
         let memory = self.context.memory.take(principal, bytes);
         // Small answers are always sent: they may say what was changed.
