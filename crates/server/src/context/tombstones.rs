@@ -4,7 +4,7 @@ use super::NodeContext;
 use crate::callers::Caller;
 use crate::error::ServiceError;
 use conclave_core::keys::tombstones;
-use conclave_core::{Change, Denial, Feature, Key, UseRecord};
+use conclave_core::{Change, Denial, Feature, Key, KeyState, State, UseRecord};
 use conclave_raft::Replica;
 
 impl NodeContext {
@@ -18,6 +18,15 @@ impl NodeContext {
             return Ok(Vec::new());
         };
         for name in change.key_names() {
+            // If this node lags, the others may have destroyed and evicted the key already.
+            let may_be_gone = |state: &State| {
+                let key = state.keys().get(name);
+                state.has(Feature::Tombstones)
+                    && key.is_some_and(|key| key.info.state == KeyState::DestroyScheduled)
+            };
+            if replica.with_state(may_be_gone) {
+                Box::pin(self.catch_up(&replica, caller.deadline)).await?;
+            }
             // A key in memory may be evicted before `apply` sees the change.
             let held = replica.with_state(|state| {
                 let key = state.keys().get(name)?;
