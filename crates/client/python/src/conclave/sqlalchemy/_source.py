@@ -41,8 +41,11 @@ class Source:
         return Source(connection, tuple((merged.get(TRANSLATION) or {}).items()))
 
     def schema(self, field: Field) -> str:
+        return self.named_schema(field.sql_column.table)
+
+    def named_schema(self, table: Table) -> str:
         """Empty for the default schema, whether or not the model names it."""
-        schema = self.schema_of(field.sql_column.table)
+        schema = self.schema_of(table)
         return "" if schema in (None, DEFAULT_SCHEMAS.get(self.connection.dialect.name)) else str(schema)
 
     def schema_of(self, table: Table) -> str | None:
@@ -78,12 +81,25 @@ class Source:
         return is_postgres and bool(self.execute(query, {"table": self.name_of(table)}).scalar())
 
     def is_autocommit(self) -> bool:
-        driver = self.connection.connection.dbapi_connection
-        return self.connection._is_autocommit_isolation() or getattr(driver, "autocommit", None) is True
+        """Asks the driver too, because `connect_args` and listeners set its mode without SQLAlchemy."""
+        pooled = self.connection.connection
+        if self.connection._is_autocommit_isolation() or getattr(pooled.dbapi_connection, "autocommit", None) is True:
+            return True
+        if self.connection.dialect.name != "sqlite":
+            return False
+        # aiosqlite wraps the connection of sqlite3, and does not pass on `autocommit`.
+        driver: Any = getattr(pooled.driver_connection, "_conn", pooled.driver_connection)
+        if getattr(driver, "autocommit", None) is True:
+            return True
+        # Without an isolation level, sqlite3 begins no transaction. But a listener may have sent BEGIN.
+        return getattr(driver, "isolation_level", "") is None and not driver.in_transaction
 
     def require_transaction(self) -> None:
         if self.is_autocommit():
-            raise ColumnError("writing encrypted columns takes several statements: use a connection without AUTOCOMMIT")
+            raise ColumnError(
+                "writing encrypted columns takes several statements: use a connection without AUTOCOMMIT, and "
+                "without the driver's `autocommit=True`. With sqlite3's `isolation_level=None`, send BEGIN first"
+            )
 
 
 def is_denied(error: DBAPIError) -> bool:
