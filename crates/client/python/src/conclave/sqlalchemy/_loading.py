@@ -17,12 +17,15 @@ State = InstanceState[Any]
 Waiting = dict[State, tuple[Model, list[Field], QueryContext]]
 
 
-def loaded(model: Model, state: State, context: QueryContext | None, *_: object) -> None:
-    """Listens to `load` and `refresh`. A merge and a bulk update have no context, and load no ciphertext."""
+def loaded(model: Model, state: State, context: QueryContext | None, names: Collection[str] | None = None) -> None:
+    """Listens to `load` and `refresh`. A merge and a bulk update have no context, and load no ciphertext.
+
+    `names` are the loaded attributes, if the object keeps others from an earlier query.
+    """
     if isinstance(context, QueryContext):
         attributes = (context.top_level_context or context).attributes
         page = attributes.get(Page) or attributes.setdefault(Page, Page())
-        page.add(model, state, context)
+        page.add(model, state, context, names)
 
 
 class Page:
@@ -34,8 +37,12 @@ class Page:
 
     def __init__(self) -> None:
         self._states: dict[State, tuple[Model, QueryContext, object]] = {}
+        self._stale: set[State] = set()
+        """The objects whose tenant or person is from an earlier query. Their row may have moved since."""
 
-    def add(self, model: Model, state: State, context: QueryContext) -> None:
+    def add(self, model: Model, state: State, context: QueryContext, names: Collection[str] | None) -> None:
+        if names is not None and state not in self._states and model.bound_names.difference(names, model.key):
+            self._stale.add(state)
         # The session holds objects weakly.
         self._states[state] = model, context, state.obj()
         self._go_last(context)
@@ -47,6 +54,7 @@ class Page:
             self._go_last(context)
             return
         states, self._states = self._states, {}
+        stale, self._stale = self._stale, set()
         schemas = cache(lambda query, model: _schemas(_source(query), model))
         waiting = {
             state: (model, fields, query)
@@ -54,7 +62,7 @@ class Page:
             if (fields := _sealed(model, state))
         }
         try:
-            rows = _find_rows(waiting)
+            rows = _find_rows(waiting, stale)
             cells = [
                 (field, row, schema_of[field])
                 for state, row in rows.items()
@@ -98,14 +106,14 @@ def _sealed(model: Model, state: State) -> list[Field]:
     ]
 
 
-def _find_rows(waiting: Waiting) -> dict[State, Row]:
+def _find_rows(waiting: Waiting, stale: Collection[State]) -> dict[State, Row]:
     """Asks the database about objects that lack something, for example after `load_only`."""
     found: dict[State, Row] = {}
     lacking: dict[tuple[Model, QueryContext], list[State]] = defaultdict(list)
     for state, (model, _, query) in waiting.items():
         values = state.dict
         known = values.keys() - _changed(model, state) if state.modified else values.keys()
-        if known >= model.bound_names and not model.has_plain:
+        if known >= model.bound_names and not model.has_plain and state not in stale:
             found[state] = values
         else:
             lacking[model, query].append(state)
