@@ -4,13 +4,14 @@ import logging
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from dataclasses import field as dataclass_field
+from datetime import datetime
 from typing import Any
 
 from sqlalchemy import ColumnElement, func, true, tuple_
 from sqlalchemy.exc import IntegrityError
 from sqlalchemy.orm import QueryableAttribute, Session
 
-from conclave.sqlalchemy import _binding, _cells, _format, _record, _unique
+from conclave.sqlalchemy import _binding, _cells, _format, _plain, _record, _unique
 from conclave.sqlalchemy._field import ERASED, Cell, ColumnError, Row
 from conclave.sqlalchemy._index import Lookup
 from conclave.sqlalchemy._model import Changes, Identity, Model, has
@@ -117,7 +118,9 @@ class _Table:
     def page(self, after: Identity | None, rows: int) -> dict[Identity, Row]:
         with self._session.begin():
             statement = self._model.select().where(self._after(after)).order_by(*self._key).limit(rows)
-            return self._model.rows(self._source(), statement)
+            page = self._model.rows(self._source(), statement)
+            _plain.check(self._source(), self._field, page)
+            return page
 
     def rewrite(self, after: Identity | None, page: dict[Identity, Row]) -> Changes:
         """Calls the cluster without locks. Only rows that somebody has changed meanwhile are done again under locks."""
@@ -217,7 +220,9 @@ class _Table:
 
     def _check_is_kept(self, cell: Cell, value: object) -> None:
         field = cell.field
-        if value is not None and not (field.codec.accepts(value) and field.codec.decode(field.encode(value)) == value):
+        if value is None:
+            return
+        if not (field.codec.accepts(value) and _is_same(field.codec.decode(field.encode(value)), value)):
             raise ColumnError(
                 f"{cell} is a {type(value).__name__} that would change as {field.declared.kind.__name__}, so it stays "
                 "in the plain column: give encrypted() a `type` that holds it, or correct the row"
@@ -231,6 +236,13 @@ class _Table:
 
     def _source(self) -> Source:
         return Source.of(self._session.connection(bind_arguments={"mapper": self._model.mapper}))
+
+
+def _is_same(one: object, other: object) -> bool:
+    if isinstance(one, datetime) and isinstance(other, datetime):
+        # In the hour that the end of summer time repeats, `==` is false between time zones (PEP 495).
+        return one.isoformat() == other.isoformat()
+    return one == other
 
 
 def _is_removed(new: object) -> bool:
