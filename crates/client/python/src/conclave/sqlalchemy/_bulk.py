@@ -1,15 +1,15 @@
 """Refuses writes that go around a flush, if they touch an encrypted column or a column that it is bound to."""
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
-from functools import wraps
+from functools import cache, partial, wraps
 from typing import Any
 
 from sqlalchemy import Update, insert, inspect
 from sqlalchemy.orm import InstanceState, Mapper, ORMExecuteState, Session, bulk_persistence
 from sqlalchemy.sql import visitors
 
-from conclave.sqlalchemy import _inserts, _scopes
+from conclave.sqlalchemy import _added, _inserts, _other_classes, _scopes
 from conclave.sqlalchemy._field import ColumnError, Field, Row
 from conclave.sqlalchemy._model import Model
 from conclave.sqlalchemy._rules import BINDS, FIELDS, changes_by_itself
@@ -22,6 +22,8 @@ def check_parameters(state: ORMExecuteState, statement: Any) -> list[Field]:
     given = state.parameters or ()
     keys = given if isinstance(given, Mapping) else _set_by(state.bind_mapper, given)
     columns = state.bind_mapper.columns if state.bind_mapper else _columns(state, statement, keys)
+    if state.bind_mapper and isinstance(statement, Update):
+        _check_other_class(partial(_source, state, statement), state.bind_mapper, keys)
     return _check(columns, keys, updates=isinstance(statement, Update))
 
 
@@ -37,10 +39,14 @@ def check_statement(state: ORMExecuteState, statement: Any) -> list[Field]:
     is_update = isinstance(statement, Update)
     by_themselves = [column for column in statement.table.columns if is_update and changes_by_itself(column)]
     scoped = _check(columns, [*keys, *by_themselves], updates=is_update)
+    updated = [*keys, *by_themselves] if is_update else []
     for clause in visitors.iterate(getattr(statement, "_post_values_clause", None)):
         # ON CONFLICT DO UPDATE
         if values := dict(getattr(clause, "update_values_to_set", ())):
             scoped += _check(columns, values, updates=True)
+            updated += values
+    if mapper:
+        _check_other_class(partial(_source, state, statement), mapper, updated)
     return scoped
 
 
@@ -59,6 +65,9 @@ def guard_session_methods() -> None:
     ) -> None:
         mappings = list(mappings)
         if return_defaults or not _inserts.has_values(inspect(mapper).mapper, mappings):
+            fields = Model(inspect(mapper).mapper).fields
+            for row in mappings:
+                _added.refuse(fields, row)
             insert_mappings(self, mapper, mappings, return_defaults, render_nulls)
         else:
             self.execute(insert(mapper), mappings, execution_options={"render_nulls": render_nulls, "autoflush": False})
@@ -66,7 +75,7 @@ def guard_session_methods() -> None:
     @wraps(update_mappings)
     def bulk_update_mappings(self: Session, mapper: Any, mappings: Iterable[dict[str, Any]]) -> None:
         mappings = list(mappings)
-        scoped = _check_rows(inspect(mapper).mapper, mappings)
+        scoped = _check_rows(self, inspect(mapper).mapper, mappings)
         with _checking(self, [(field, row) for field in scoped for row in mappings]):
             update_mappings(self, mapper, mappings)
 
@@ -79,13 +88,15 @@ def guard_session_methods() -> None:
         preserve_order: bool = True,
     ) -> None:
         objects, scoped = list(objects), []
+        fields_of = cache(lambda mapper: Model(mapper).fields)
         for instance in objects:
             state: InstanceState[Any] = inspect(instance, raiseerr=True)
             if state.has_identity:
                 names = state.dict.keys() - (state.unmodified if update_changed_only else ())
-                scoped += [
-                    (field, state.dict) for field in _check_rows(state.mapper, [{it: state.dict[it] for it in names}])
-                ]
+                row = {name: state.dict[name] for name in names}
+                scoped += [(field, state.dict) for field in _check_rows(self, state.mapper, [row])]
+            else:
+                _added.refuse(fields_of(state.mapper), state.dict)
         with _checking(self, scoped):
             save_objects(self, objects, return_defaults, update_changed_only, preserve_order)
 
@@ -114,14 +125,26 @@ def _columns(state: ORMExecuteState, statement: Any, keys: Iterable[Any]) -> lis
             own = field.sql_column.table
             bound = [column for column in own.columns if BINDS in column.info and column.key in written]
             if bound and own.schema == table.schema:
-                source = Source.of_statement(state.session, statement, state.bind_arguments, state.execution_options)
+                source = _source(state, statement)
                 # Another database may have a table of this name, too.
                 columns += bound if source.has_binary_column(own, field.sql_column.name) else []
     return columns
 
 
-def _check_rows(mapper: Mapper[Any], rows: Iterable[Row]) -> list[Field]:
-    return _check(mapper.columns, _set_by(mapper, rows), updates=True)
+def _source(state: ORMExecuteState, statement: Any) -> Source:
+    return Source.of_statement(state.session, statement, state.bind_arguments, state.execution_options)
+
+
+def _check_other_class(source: Callable[[], Source], mapper: Mapper[Any], keys: Iterable[Any]) -> None:
+    for link in _other_classes.written(mapper, {key if isinstance(key, str) else key.key for key in keys}):
+        if _other_classes.applies(source(), link):
+            raise _other_classes.refusal(mapper, link)
+
+
+def _check_rows(session: Session, mapper: Mapper[Any], rows: Iterable[Row]) -> list[Field]:
+    keys = _set_by(mapper, rows)
+    _check_other_class(lambda: Source.of(session.connection({"mapper": mapper})), mapper, keys)
+    return _check(mapper.columns, keys, updates=True)
 
 
 def _set_by(mapper: Mapper[Any] | None, rows: Iterable[Row]) -> set[str]:

@@ -6,7 +6,7 @@ from weakref import WeakKeyDictionary
 from sqlalchemy import Connection
 from sqlalchemy.orm import InstanceState, Mapper, Session
 
-from conclave.sqlalchemy import _index, _pickling, _rules, _scopes, _writes
+from conclave.sqlalchemy import _added, _index, _pickling, _rules, _scopes, _writes
 from conclave.sqlalchemy._field import ColumnError, Field
 from conclave.sqlalchemy._model import Identity, Model
 from conclave.sqlalchemy._source import Source
@@ -26,6 +26,7 @@ def before_insert(model: Model, _: Mapper[Any], connection: Connection, state: S
     values = {field: state.dict.get(field.attribute) for field in model.fields}
     foreseen = _writes.foresee(model, state.dict)
     _hold(state, Write(state.session, model, Source.of(connection), values, foreseen=foreseen))
+    _added.clear(model.fields, state.dict)
 
 
 def before_update(model: Model, _: Mapper[Any], connection: Connection, state: State) -> None:
@@ -34,6 +35,7 @@ def before_update(model: Model, _: Mapper[Any], connection: Connection, state: S
 
     assert state.session and state.identity
     source, before = Source.of(connection), None
+    _added.discard_changes(model.fields, state)
     values = {field: state.dict.get(field.attribute) for field in model.fields if changed(field.attribute)}
     if any(changed(name) or _rules.changes_by_itself(model.column(name)) for name in model.bound):
         # The object's own values may be missing or out of date.
@@ -53,6 +55,11 @@ def after_update(model: Model, mapper: Mapper[Any], connection: Connection, stat
     after_write(mapper, connection, state)
     source, write = Source.of(connection), _flushes.get(state.session, {}).get(state)
     _note_scopes(model, source, state)
+    unseen = [it for it in model.fields if it.attribute in state.committed_state and not (write and it in write.values)]
+    if values := {it: state.dict.get(it.attribute) for it in unseen if state.attrs[it.attribute].history.has_changes()}:
+        write = write or Write(state.session, model, source, {}, is_update=True)
+        write.revise(values, state.identity)
+        _flushes.setdefault(state.session, {})[state] = write
     late = {name: state.attrs[name].history for name in model.bound if name in state.committed_state}
     late = {name: history for name, history in late.items() if history.has_changes()}
     # A new object has no identity, also if it takes the place of a deleted row.
@@ -73,6 +80,10 @@ def after_write(_mapper: Mapper[Any], _connection: Connection, state: State) -> 
     assert state.session
     if write := _flushes.get(state.session, {}).get(state):
         _restore(state, write)
+        # A listener that has run after ours may have replaced a placeholder.
+        now = {field: state.dict.get(field.attribute, value) for field, value in write.values.items()}
+        if replaced := {field: value for field, value in now.items() if value is not write.values[field]}:
+            write.revise(replaced, state.identity)
 
 
 def after_rollback(session: Session, _: object) -> None:
@@ -86,6 +97,8 @@ def after_flush(session: Session, _: object) -> None:
     for state, write in writes.items():
         write.identity = _identity(state)
     _writes.finish(session, list(writes.values()))
+    for state, write in writes.items():
+        _added.refresh(write.values, state, write.stored)
     for (source, field), states in _scoped.pop(session, {}).items():
         _scopes.check(session, source, field, [_identity(state) for state in states])
 

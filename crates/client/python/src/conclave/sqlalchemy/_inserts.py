@@ -8,14 +8,16 @@ from sqlalchemy.engine import Result
 from sqlalchemy.engine.result import null_result
 from sqlalchemy.orm import Mapper, ORMExecuteState
 
-from conclave.sqlalchemy import _selects, _writes
+from conclave.sqlalchemy import _added, _selects, _writes
 from conclave.sqlalchemy._model import Identity, Model, among, parts
 from conclave.sqlalchemy._source import Source
 from conclave.sqlalchemy._writes import Write
 
 
 def has_values(mapper: Mapper[Any], rows: Sequence[Mapping[str, Any]]) -> bool:
-    return any(field.attribute in row for field in Model(mapper).fields for row in rows)
+    """An entry of a blind index counts too, because it must not be stored without its value."""
+    fields = Model(mapper).fields
+    return any(it.attribute in row or (it.index and row.get(it.index) is not None) for it in fields for row in rows)
 
 
 def applies(state: ORMExecuteState) -> bool:
@@ -38,6 +40,7 @@ def execute(state: ORMExecuteState) -> Result[Any]:
     source = Source.of_statement(session, statement, bind, state.local_execution_options)
     writes = []
     for row in rows:
+        _added.clear(model.fields, row)
         values = {field: row.get(field.attribute) for field in model.fields}
         foreseen = None if statement._values else _writes.foresee(model, row)
         writes.append(Write(session, model, source, values, foreseen=foreseen))

@@ -6,14 +6,16 @@ from typing import Any
 from weakref import WeakKeyDictionary, WeakSet
 
 from sqlalchemy import Column, LargeBinary, Table, event
-from sqlalchemy.orm import MappedColumn, Mapper, Session, deferred, mapped_column
+from sqlalchemy.orm import MappedColumn, Mapper, Session, mapped_column
 
 from conclave import _erasure
 from conclave.sqlalchemy import (
+    _added,
     _bulk,
     _codecs,
     _flushing,
     _loading,
+    _other_classes,
     _pickling,
     _record,
     _rules,
@@ -103,6 +105,7 @@ def _add_fields(mapper: Mapper[Any], _: type) -> None:
             # A copy of the table, as `to_metadata` makes it, keeps the names that values are bound to.
             column.type.mapped = field = copy(column.type.field)
             field.mapper, field.sql_column = mapper, column
+            _other_classes.register(field)
     if isinstance(mapper.local_table, Table):
         _rules.keep_ids_apart(mapper.local_table)
 
@@ -133,7 +136,8 @@ def _field(mapper: Mapper[Any], attribute: str, column: Column[Any], declared: D
         if any(new.name == it.name or new.key == it.key for it in table.columns):
             raise ColumnError(f"{field} adds the column `{new.name}` itself: give the model's column another `name`")
         table.append_column(new)
-        mapper.add_property(new.key, deferred(new))
+        mapper.add_property(new.key, _added.AddedProperty(new, deferred=True))
+    _other_classes.register(field)
     return field
 
 
@@ -166,6 +170,8 @@ def _check_value(field: Field, _target: object, value: object, *_: object) -> No
 
 _bulk.guard_session_methods()
 event.listen(Table, "after_create", _record.after_create)
+event.listen(Mapper, "before_update", _other_classes.before_update, raw=True)
+event.listen(Mapper, "after_update", _other_classes.after_update, raw=True)
 event.listen(Session, "do_orm_execute", _statements.execute)
 event.listen(Session, "after_flush", _flushing.after_flush, insert=True)
 event.listen(Session, "after_soft_rollback", _flushing.after_rollback)

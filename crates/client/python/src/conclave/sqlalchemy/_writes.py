@@ -83,6 +83,13 @@ class Write:
             event.listen(self.source.connection, "before_execute", _fill_insert, retval=True)
         return {it.attribute: Placeholder(self, it) if it in present else None for it in self.values}
 
+    def revise(self, values: Mapping[Field, object], replaced: Identity | None) -> None:
+        """Takes other values after the ORM's statement. `finish` stores them."""
+        self.values.update(values)
+        self.stored, self.lookups = {}, []
+        if any(value is not None for value in values.values()):
+            self.prepare(replaced)
+
 
 class Placeholder(Ciphertext):
     __slots__ = ("target", "write")
@@ -162,7 +169,10 @@ def _fill_insert(_connection: object, statement: object, many: Any, one: Any, _o
     if not writes:
         return statement, many, one
     _encrypt([(write, write.foreseen) for write in writes if write.foreseen and not write.stored])
-    return statement, [_filled(row) for row in rows], {}
+    filled = [_filled(row) for row in rows]
+    # All rows need the same keys. In the table of a subclass, the ORM does not name the blind index.
+    blank = dict.fromkeys(key for row in filled for key in row)
+    return statement, [blank | row for row in filled], {}
 
 
 def _filled(parameters: Mapping[str, Any]) -> dict[str, Any]:
