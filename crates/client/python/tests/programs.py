@@ -15,6 +15,7 @@ from sqlalchemy import (
     UniqueConstraint,
     Uuid,
     delete,
+    event,
     func,
     insert,
     lambda_stmt,
@@ -101,6 +102,9 @@ _ACTIONS = 2 * ("add", "rotate", "add", "search", "load") + (
     "retire",
     "move",
     "forget",
+    "merge",
+    "scrub",
+    "bypass",
 )
 STEPS = st.builds(
     list.__add__, st.lists(_steps("add"), min_size=2, max_size=3), st.lists(_steps(*_ACTIONS), min_size=8, max_size=14)
@@ -132,8 +136,10 @@ class Program:
         shape = self.shape
         is_eager = step.action == "load" and shape.keyed_notes and step.style % len(LOADERS) > 0
         needs_update = shape.ignores_updates and step.action in ("add", "move")
-        needs_entries = self.has_retired and step.action in ("add", "change", "hide", "remove", "search")
-        return is_eager or needs_update or needs_entries or step.action in ("forget", "fragment")
+        uses_index = step.action in ("add", "change", "hide", "merge", "remove", "scrub", "search")
+        needs_entries = self.has_retired and uses_index
+        rebinds = step.action == "bypass" and step.style % 3 > 0
+        return is_eager or needs_update or needs_entries or rebinds or step.action in ("forget", "fragment")
 
     def run(self, number: int, step: Step) -> object:
         session = self._sessions[step.schema]
@@ -192,6 +198,51 @@ class Program:
             session.execute(update(self.User).filter_by(tag=user.tag).values(hidden=0))
         elif step.style % 4 != 3:
             user.hidden = 0
+
+    def merge(self, session: Any, number: int, step: Step, values: list[Any]) -> object:
+        """Brings back an object that has all its columns, and whose row has changed since they were loaded."""
+        query = select(self.User).order_by(self.User.tag).options(orm.undefer("*"))
+        users = session.scalars(query, execution_options={"populate_existing": True}).all()
+        if not users or self.shape.ignores_updates:
+            return None
+        user = users[step.row % len(users)]
+        old, copied = user.value, {it.key: getattr(user, it.key) for it in self.User.__mapper__.column_attrs}
+        user.value = values[0]
+        session.flush()
+        session.expunge(user)
+        session.merge(user if step.style % 2 else self.User(**copied | {"value": values[0]}))
+        return self.search(session, number, step, [old, values[0]])
+
+    def scrub(self, session: Any, number: int, step: Step, values: list[Any]) -> object:
+        """A listener that was added after the model's first use clears each written value."""
+
+        def clear(_mapper: object, _connection: object, user: Any) -> None:
+            user.value = None
+
+        name = "before_update" if step.style % 4 else "before_insert"
+        event.listen(self.User, name, clear)
+        try:
+            if not self.shape.ignores_updates:
+                (self.change if step.style % 4 else self.add)(session, number, step, values)
+                session.flush()
+        finally:
+            event.remove(self.User, name, clear)
+        return self.search(session, number, step, VALUES[self.shape.kind])
+
+    def bypass(self, session: Any, number: int, step: Step, values: list[Any]) -> None:
+        """Changes a row through a model of the table that lacks the encrypted column."""
+        base: Any = type("Base", (orm.DeclarativeBase,), {})
+        key = mapped_column(self.User.id.type, primary_key=True)
+        columns = {name: mapped_column(Integer) for name in ("tag", "firm_size")}
+        Other = self.world.model("Other", base, __tablename__="users", id=key, **columns)
+        rows = session.scalars(select(Other).order_by(Other.tag)).all()
+        if rows and not self.shape.ignores_updates:
+            row = rows[step.row % len(rows)]
+            row.firm_size = number
+            if step.style % 3:
+                row.id = uuid4() if self.shape.primary_key == "random" else 3000 + number
+            session.flush()
+            session.expunge_all()
 
     def fragment(self, session: Any, number: int, step: Step, values: list[Any]) -> object:
         """Names an encrypted column by text."""

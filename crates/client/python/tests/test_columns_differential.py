@@ -22,17 +22,20 @@ from twins import world
 from conclave import ConclaveError
 from conclave.sqlalchemy import (
     ColumnError,
+    _added,
     _binding,
     _expressions,
     _index,
     _loading,
     _model,
+    _other_classes,
     _rules,
     _scopes,
     _source,
     _text,
     _types,
     _unique,
+    _writes,
 )
 
 SEED = int(os.environ.get("COLUMNS_SEED", "1"))
@@ -132,6 +135,22 @@ FAULTS: dict[str, Any] = {
     "a search asks for retired versions": mock.patch.object(_index, "_used_versions", _all_versions),
     "a search misses rows of retired versions": mock.patch.object(_index, "_used_versions", lambda *_: ()),
 }
+
+
+class Detours(DifferentialCase):
+    def test_each_step_finds_its_fault(self) -> None:
+        shape = Shape("generated", str, "no", "one", False, False, False, True)
+        faults: list[tuple[str, int, Any]] = [
+            ("merge", 0, mock.patch.object(_added, "discard_changes", _nothing)),
+            ("scrub", 2, mock.patch.object(_writes.Write, "revise", _nothing)),
+            ("bypass", 1, mock.patch.object(_other_classes, "links", lambda _: [])),
+        ]
+        for action, style, fault in faults:
+            steps = [Step("add", None, (0, 1), 0, 1), Step(action, None, (1, 1), 0, style)]
+            with self.subTest(action):
+                self.compare(shape, steps)
+                with fault, self.assertRaises((AssertionError, ConclaveError)):
+                    self.compare(shape, steps)
 
 
 @slow
