@@ -191,7 +191,8 @@ fn main() -> ExitCode {
 
 const STALL_NOTICED_WITHIN: std::time::Duration = std::time::Duration::from_millis(250);
 
-fn complete(task: impl Future<Output = anyhow::Result<()>>) -> ExitCode {
+/// What the task returns outlives all other tasks.
+fn complete<T>(task: impl Future<Output = anyhow::Result<T>>) -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
@@ -208,7 +209,10 @@ fn complete(task: impl Future<Output = anyhow::Result<()>>) -> ExitCode {
         }
     });
     match runtime.block_on(task) {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(_kept) => {
+            drop(runtime);
+            ExitCode::SUCCESS
+        }
         Err(error) if hsm::is_of_pin(&error) => fail(3, &format!("{error:#}")),
         Err(error) => fail(1, &format!("{error:#}")),
     }

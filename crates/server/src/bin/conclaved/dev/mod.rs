@@ -99,7 +99,8 @@ fn destruction_wait(text: &str) -> Result<Duration, &'static str> {
         .ok_or("write at most 90 days, with a unit: 500ms, 2s, 5m, 1h or 1d")
 }
 
-pub(crate) async fn run(args: &DevArgs) -> Result<()> {
+/// Returns the directory, because the tasks that watch its certificates end only with the runtime.
+pub(crate) async fn run(args: &DevArgs) -> Result<impl Sized> {
     ensure!(
         !args.pair || args.regions > 0,
         "a pair needs a region: add --regions 1"
@@ -147,7 +148,7 @@ pub(crate) async fn run(args: &DevArgs) -> Result<()> {
     for node in nodes {
         node.shutdown().await;
     }
-    ended
+    ended.map(|()| files)
 }
 
 /// A region has its own directory inside that of home.
