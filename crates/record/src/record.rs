@@ -189,6 +189,13 @@ impl AuditRecord {
         AuditOperation::parse(&self.operation).ok_or_else(|| self.unreadable("operation"))
     }
 
+    /// Whether this record has removed the personal data of another. Records that schedule or cancel this also name the other.
+    pub fn has_forgotten(&self, sequence: u64) -> bool {
+        self.operation == AuditOperation::ForgetPersonalData.as_str()
+            && self.outcome() == AuditOutcome::Allowed
+            && self.forgotten_records.contains(&sequence)
+    }
+
     /// The details of an allowed operation that has details of this kind.
     pub fn read<T: Kind>(&self) -> Result<T, UnreadableRecord> {
         match &self.details {

@@ -162,6 +162,7 @@ class Evidence(Case):
 
     def test_an_export_of_an_earlier_release_or_after_a_crash_verifies(self) -> None:
         self.verifies(self.changed("json", lambda lines: [line["record"].pop("set_labels") for line in lines]))
+        self.verifies(self.changed("json", lambda lines: [line["record"].pop("state_change", None) for line in lines]), "lack details")
         lines = self.cli.read("json").splitlines(keepends=True)
         self.cli.write("crashed", b"".join([*lines[:9], lines[9][:99] + b"\n", *lines[5:]]))
         self.verifies("audit verify crashed --archive archive", "line 10 is cut off")

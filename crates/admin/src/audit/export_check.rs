@@ -72,6 +72,7 @@ pub fn verify<'k>(
         expected,
         leaves: Leaves::of(&archive),
         forgetting: Leaves::of(&archive),
+        without_details: 0,
         found: VerifiedExport {
             size: archive.size(),
             witnessed: expected.quorum.check(archive.checkpoint())?,
@@ -104,6 +105,12 @@ pub fn verify<'k>(
     if is_cut {
         return Err(check.invalid("the file ends in the middle of a line"));
     }
+    if check.without_details > 0 {
+        dialog.warn(&format!(
+            "{} line(s) lack details of their records. Either 0.3.0 or an earlier release has exported them, or somebody has removed these",
+            check.without_details
+        ));
+    }
     let found = check.found;
     if found.without_personal_data > 0 {
         dialog.warn(&format!(
@@ -125,6 +132,8 @@ struct Check<'a, 'k> {
     leaves: Leaves<'a>,
     /// For the records that forget personal data, which lie elsewhere.
     forgetting: Leaves<'a>,
+    /// Lines that lack a member which earlier releases did not export.
+    without_details: u64,
     found: VerifiedExport<'k>,
 }
 
@@ -155,11 +164,14 @@ impl Check<'_, '_> {
             sequence.ok_or_else(|| self.invalid("this is no line of `conclave audit export`"))?;
         let entry = self.entry(sequence, personal, &line[member])?;
         let right = (self.expected.line)(&entry, format);
+        let mut lacks_details = false;
         for (name, value) in right[member].as_object().into_iter().flatten() {
             if line[member].get(name).is_none() && (self.expected.is_later_member)(&entry, name) {
                 line[member][name] = value.clone();
+                lacks_details |= !is_empty(value);
             }
         }
+        self.without_details += u64::from(lacks_details);
         if line != right {
             let personal = &line[member]["source_address"];
             if format == Format::Ocsf
@@ -202,8 +214,8 @@ impl Check<'_, '_> {
                 self.found.without_personal_data +=
                     u64::from(!record.personal_data_hash.is_empty());
             } else {
-                let forgetting = AuditRecord::decode(self.forgetting.get(by)?).unwrap_or_default();
-                if !forgetting.forgotten_records.contains(&sequence) {
+                let forgetting = conclave_core::AuditRecord::decode(self.forgetting.get(by)?);
+                if !forgetting.is_ok_and(|it| it.has_forgotten(sequence)) {
                     return Err(self.invalid(&format!(
                         "record {by} has not forgotten the personal data of record {sequence}"
                     )));
@@ -254,6 +266,12 @@ impl Check<'_, '_> {
             self.number
         )
     }
+}
+
+fn is_empty(value: &Value) -> bool {
+    value.is_null()
+        || value.as_array().is_some_and(Vec::is_empty)
+        || value.as_object().is_some_and(serde_json::Map::is_empty)
 }
 
 fn trimmed(line: &[u8]) -> &[u8] {

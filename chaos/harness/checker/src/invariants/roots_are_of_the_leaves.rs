@@ -43,7 +43,7 @@ fn has_its_personal_data(sequence: u64, personal: &[u8], evidence: &Evidence) ->
     let of = records().find(|it| it.sequence == sequence);
     let hash = of.map_or(&[][..], |it| &it.personal_data_hash);
     if personal.is_empty() {
-        hash.is_empty() || records().any(|it| it.forgotten_records.contains(&sequence))
+        hash.is_empty() || records().any(|it| it.has_forgotten(sequence))
     } else {
         Sha256::digest(personal).as_slice() == hash
     }

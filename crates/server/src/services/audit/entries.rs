@@ -78,8 +78,9 @@ fn asks_to_forget(
     record: AuditSequence,
 ) -> Result<bool, ServiceError> {
     let found = replica.audit_records(request, 1)?.pop();
-    let found = found.and_then(|(_, leaf)| AuditRecord::decode(leaf.as_slice()).ok());
-    Ok(found.is_some_and(|it| it.forgotten_records.contains(&record.0)))
+    let found =
+        found.and_then(|(_, leaf)| conclave_core::AuditRecord::decode(leaf.as_slice()).ok());
+    Ok(found.is_some_and(|it| it.has_forgotten(record.0)))
 }
 
 /// `None` if the personal data does not belong to the record: somebody may have changed it.
