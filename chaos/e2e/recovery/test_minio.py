@@ -53,6 +53,16 @@ class Minio(Destruction):
             cli(f"cluster backup --to s3://kept/kms {ERASING}")
             self.assertEqual(self.count("kept"), 0)
 
+    def test_a_copy_under_another_name_keeps_no_hidden_version(self):
+        self.prepare("s3://kept/kms")
+        key, file = next((key, file) for key, file in self.versions("kept") if key.endswith(".backup"))
+        name = key.removeprefix("kms/")
+        for copy in f"kms/before-upgrade-{name}", f"kms/.{name}.Ab12Cd", f"kms/{name}~", f"kms-{name}":
+            self.s3.put_object(Bucket="kept", Key=copy, Body=file)
+        with self.destroyed() as cli:
+            cli(f"cluster backup --to s3://kept/kms {ERASING}")
+            self.assertEqual([key for key, file in self.versions("kept") if self.has_material(file)], [f"kms-{name}"])
+
     def test_the_hidden_copy_of_an_overwritten_backup_stays(self):
         self.prepare("s3://kept/kms")
         name = next(name for name, _ in self.versions("kept") if name.endswith(".backup"))

@@ -44,14 +44,18 @@ impl Seen {
     /// Adds what the store hides, for a job that erases. Other jobs lack the permissions for this.
     pub fn of(repository: &Repository, listing: Listing, erases: bool) -> Self {
         let (mut hidden, mut unclear) = (Vec::new(), None);
-        // A bucket has drafts if somebody has copied a folder into it.
-        for prefix in [&*listing.tag, DRAFT].into_iter().filter(|_| erases) {
-            let found = repository.storage.list_hidden(prefix).or_else(|why| {
+        if erases {
+            let found = repository.storage.list_hidden("").or_else(|why| {
                 unclear = Some(BackupError::at(&repository.location)(why).to_string());
-                repository.storage.list_versions(prefix)
+                repository.storage.list_versions("")
             });
-            hidden.extend(found.unwrap_or_default());
+            hidden = found.unwrap_or_default();
         }
+        // A bucket has drafts and stray copies if somebody has copied a folder into it.
+        hidden.retain(|hidden| {
+            let name = hidden.name();
+            name.starts_with(&listing.tag) || name.starts_with(DRAFT) || listing.is_stray(name)
+        });
         Self {
             listing,
             hidden,

@@ -36,6 +36,9 @@ const SETTINGS: &str = "Check the bucket, AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_K
 
 const ARCHIVED: &str = "The file is in a storage class such as Glacier. Restore it, and exempt this prefix from the lifecycle rule.";
 
+const ODD_NAME: &str =
+    "Rename or delete this object. Its name has a control character, or an empty part.";
+
 /// Its calls block, and need a runtime with several threads.
 #[derive(Clone)]
 pub(crate) struct Bucket(Arc<Store>);
@@ -141,7 +144,8 @@ impl Bucket {
         }
         let (prefix, name) = (
             store.prefix.get().into_iter().flat_map(Path::parts),
-            Path::from(name),
+            // A copy may have a name such as `NAME.backup~`, which `from` would encode.
+            Path::parse(name).unwrap_or_else(|_| Path::from(name)),
         );
         Ok(prefix.chain(name.parts()).collect())
     }
@@ -442,6 +446,8 @@ fn failed(why: &object_store::Error) -> io::Error {
     let (request, said) = (text.split('<').next().unwrap_or_default(), explained(&text));
     let remedy = if said.starts_with("InvalidObjectState") {
         ARCHIVED
+    } else if matches!(why, object_store::Error::InvalidPath { .. }) {
+        ODD_NAME
     } else {
         SETTINGS
     };

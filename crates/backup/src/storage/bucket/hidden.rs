@@ -65,7 +65,7 @@ struct Versioning {
 
 impl Bucket {
     pub(super) fn hidden_versions(&self, start: &str) -> io::Result<Vec<Hidden>> {
-        let prefix = self.path(start)?.to_string();
+        let prefix = self.key_of(start)?;
         let query = vec![("versions", String::new()), ("prefix", prefix.clone())];
         let Some(pages) = self.pages(&query, "ListVersionsResult")? else {
             return self.check_never_versioned().map(|()| Vec::new());
@@ -108,7 +108,7 @@ impl Bucket {
         )?;
         let pages = pages
             .ok_or_else(|| io::Error::other("the store does not list its unfinished uploads"))?;
-        let prefix = self.path(start)?.to_string();
+        let prefix = self.key_of(start)?;
         let uploads = pages.into_iter().flat_map(|page| page.upload);
         let own = uploads.filter_map(|upload| {
             Some(Hidden::Upload {
@@ -151,6 +151,13 @@ impl Bucket {
         });
         let until = until.map(|until| TimeMs((until.0 / 1_000 + 1) * 1_000));
         until.map(|until| Some(Lock::Until(until))).ok_or(refusal)
+    }
+
+    /// Returns how the keys of the files begin whose names begin with `start`.
+    fn key_of(&self, start: &str) -> io::Result<String> {
+        let key = self.path(start)?.to_string();
+        let is_folder = start.is_empty() && !key.is_empty();
+        Ok(if is_folder { key + "/" } else { key })
     }
 
     /// Returns the version that a reader gets. `None` if the file is deleted.
@@ -252,10 +259,6 @@ impl Bucket {
 /// Returns the file's name, if the key is of a file in the repository. `prefix` is the key of the name `start`.
 fn name_in(key: &str, prefix: &str, start: &str) -> Option<String> {
     let rest = key.strip_prefix(prefix)?;
-    let rest = rest
-        .strip_prefix('/')
-        .filter(|_| start.is_empty())
-        .unwrap_or(rest);
     (!rest.contains('/')).then(|| format!("{start}{rest}"))
 }
 
