@@ -130,6 +130,9 @@ class Restore(Disaster):
         ops("key deactivate demo/young")
         self.back_up(world)
         self.assertIn("no restore brings it back", ops.refused(line.replace("first", "young") + " --accept-loss"))
+        ops("key compromise demo/first --version 1")
+        self.back_up(world)
+        self.assertIn("would come back DEACTIVATED", ops.refused(line))
 
     def test_an_undo_takes_the_repository_over_and_ends_with_a_key_that_works(self):
         world = self.begin(1)

@@ -123,6 +123,30 @@ class Survivor(Disaster):
         self.assertIn("begins from the backup", restoring.ends())
         self.assertTrue(self.opens(world, late))
 
+    def test_the_backup_of_a_restore_that_was_given_up_does_not_replace_the_survivor(self):
+        world = self.begin(3)
+        ops, old, survivor = world.ops, world.nodes, world.nodes[2]
+        self.back_up(world)
+        world.alice(f"backup identity {self.place} --out {ops.home}/identity")
+        ops.data(f"conclave decrypt --endpoint {survivor.api}", self.seal_secret(world, "demo/late"))
+        for node in old:
+            node.kill()
+        world.nodes = [Node(world, "kms4")]
+        origin = f"--from {self.place} --identity identity --take-over --yes"
+        restoring = ops.spawn(f"conclave backup restore {origin} --node {world.nodes[0].place}").says("Hand each invitation")
+        self.enrol_nodes(world, ops)
+        restoring.says("custodians to unseal").kill()
+        for who in world.custodians:
+            until(lambda who=who: who.attempt(f"conclave renew --endpoint {world.nodes[0].api}").returncode == 0)
+            who(f"custody unseal --trust-node {world.nodes[0].fingerprint}")
+        for _ in range(10):
+            ops.data("conclave decrypt", self.ciphertext)
+        ops(f"backup take --to {self.place} --encrypt --take-over")
+        world.nodes[0].kill()
+        survivor.restart()
+        ops("backup restore --give-up")
+        self.assertIn("another incarnation than kms3", ops.refused(f"conclave backup restore --survivor kms3 {origin} --wait 1s"))
+
     @slow
     def test_no_second_cluster_is_made_if_a_lost_node_returns_after_the_plan(self):
         world = self.begin(3)

@@ -54,8 +54,8 @@ pub enum BackupError {
     )]
     NotErasable,
     #[error(
-        "no record after the oldest backup has deactivated, compromised or destroyed the key {0:?}. Check the name. A scheduled \
-         destruction needs no restore: run `conclave key cancel-destroy`"
+        "no record after the oldest backup has deactivated, compromised or destroyed the key {0:?}. Check the name: a key that has \
+         released its name is KEYRING/released/ID. A scheduled destruction needs no restore: run `conclave key cancel-destroy`"
     )]
     NoMistake(String),
     #[error(

@@ -40,7 +40,7 @@ pub use listing::{Listing, Owner};
 pub use manifest::{Manifest, Packer};
 pub use names::BackupName;
 pub use reader::ArchiveReader;
-pub use replay::{Replay, first_id_above};
+pub use replay::{Replay, are_incarnations_apart, first_id_above};
 pub use report::Report;
 pub use repository::{Repository, RepositoryId, Stored};
 pub use scrub::Scrub;

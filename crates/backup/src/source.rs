@@ -4,10 +4,10 @@ use crate::Pieces;
 use crate::check::{Check, Verified};
 use crate::error::BackupError;
 use crate::identity::Identity;
-use crate::limits::INDEX_GAP;
 use crate::listing::Listing;
 use crate::manifest::Manifest;
 use crate::names::{BACKUP, BackupName, RECORDS, is_part, numbers_in};
+use crate::replay::are_incarnations_apart;
 use crate::repository::Repository;
 use crate::trust::{Trust, tag};
 use conclave_crypto::CryptoError;
@@ -198,7 +198,7 @@ impl Source {
                 Ok(is_part(reference).then(|| or_error(self.segment(reference))))
             })
         };
-        let is_fork = theirs_at.abs_diff(ours_at) > INDEX_GAP / 2
+        let is_fork = are_incarnations_apart(theirs_at, ours_at)
             && (theirs.log.0 > ours.log.0
                 || matches!(is_prefix(), Err(BackupError::Contradicts(_))));
         if is_fork {

@@ -5,7 +5,9 @@ use crate::authority::{Admitter, Directory, answering, set_aside};
 use crate::{Context, Error};
 use conclave_env::RemoteIdentity;
 use conclave_pki::files::replace;
-use conclave_pki::{BeforeRestore, Certificate, Ledger, PlannerProfile, RestoreDetails};
+use conclave_pki::{
+    Authority, BeforeRestore, Certificate, Ledger, Node, PlannerProfile, RestoreDetails,
+};
 use serde::Serialize;
 use std::fs;
 use std::path::PathBuf;
@@ -30,13 +32,17 @@ pub async fn give_up(directory: &Directory, context: Context<'_>) -> Result<Give
         });
     }
     let mut authority = directory.open(context).await?;
-    let details = authority
-        .ledger
-        .restoring
-        .take()
-        .and_then(|restoring| restoring.details);
-    // An earlier release has not stored which nodes are new. The next visit of the authority learns which nodes serve.
-    let Some(details) = details else {
+    let is_of_ledger = stored::check_cluster(&authority.ledger).is_ok();
+    let restoring = authority.ledger.restoring.take();
+    // An earlier release has stored nothing to go back to. The next visit of the authority learns which nodes serve.
+    let Some(details) = restoring.and_then(|restoring| restoring.details) else {
+        if is_of_ledger {
+            check_stopped(&authority, &authority.ledger.nodes).await?;
+            context.dialog.warn(
+                "an earlier release has planned this restore, so its new nodes are not revoked, and your profile keeps their addresses: \
+                 run `conclave renew --endpoint` with the old ones, and then `conclave authority revoke` for each new node",
+            );
+        }
         authority.save()?;
         return Ok(GivenUp::default());
     };
@@ -44,13 +50,7 @@ pub async fn give_up(directory: &Directory, context: Context<'_>) -> Result<Give
     let RestoreDetails {
         new_nodes, before, ..
     } = *details;
-    if let Some(names) = answering(&authority, &new_nodes).await? {
-        return Err(Error::NothingDone {
-            problem: format!("new nodes of this restore still run: {names}"),
-            remedy: "stop them, and run this command again. If they serve your clients, finish the restore instead: \
-                     `conclave backup restore --show` has its command",
-        });
-    }
+    check_stopped(&authority, &new_nodes).await?;
     if let Some(profile) = &before.profile {
         let new: Vec<_> = new_nodes
             .iter()
@@ -89,6 +89,17 @@ pub async fn give_up(directory: &Directory, context: Context<'_>) -> Result<Give
         revoked,
         set_aside: None,
         survivors,
+    })
+}
+
+async fn check_stopped(authority: &Authority, new_nodes: &[Node]) -> Result<(), Error> {
+    let Some(names) = answering(authority, new_nodes).await? else {
+        return Ok(());
+    };
+    Err(Error::NothingDone {
+        problem: format!("new nodes of this restore still run: {names}"),
+        remedy: "stop them, and run this command again. If they serve your clients, finish the restore instead: \
+                 `conclave backup restore --show` has its command",
     })
 }
 

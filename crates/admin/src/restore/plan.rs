@@ -103,7 +103,7 @@ impl Restore {
                 let question = format!(
                     "Are the {other} nodes off for good, and shall all that happened after {last} be lost?"
                 );
-                (question, running(origin, context).await)
+                (question, running(origin, ledger, context).await)
             };
             let confirm = async || {
                 dialog
@@ -116,7 +116,7 @@ impl Restore {
             };
             if origin.source.until.is_none() {
                 return Err(Error::NothingDone {
-                    problem: format!("the nodes that have taken this backup still run: {names}"),
+                    problem: format!("nodes of this cluster still run: {names}"),
                     remedy: "look at `conclave status`. If you have just restored them, you are done. If a majority runs, replace the other nodes. \
                              If only a minority runs, add --survivor with one of them. To try a restore, add --practice. Otherwise stop them, and run the command again",
                 });
@@ -129,7 +129,7 @@ impl Restore {
                 self.authority.open(context).await?;
             }
             // Their last changes are not in the report yet.
-            while let Some(names) = running(origin, context).await {
+            while let Some(names) = running(origin, ledger, context).await {
                 waiting.pause(&format!("{ONLY_ONE}: {names}")).await?;
             }
         }
@@ -152,7 +152,7 @@ impl Restore {
         context
             .dialog
             .explain(&summary(&origin, &plan, leaves_repository));
-        let undone = reading.map(|reading| self.check_backup(&reading, opener));
+        let undone = reading.map(|reading| self.check_backup(&reading, opener, context));
         let undone = undone.transpose()?.flatten();
         if origin.source.losses > 0 && !self.accepts_loss && !self.is_practice {
             return Err(Error::NothingDone {
@@ -169,7 +169,12 @@ impl Restore {
     }
 
     /// Refuses a backup that nobody could unseal, or that lacks the key of an undo. Returns that key.
-    fn check_backup(&self, reading: &Reading, opener: &Opener) -> Result<Option<UndoneKey>, Error> {
+    fn check_backup(
+        &self,
+        reading: &Reading,
+        opener: &Opener,
+        context: Context<'_>,
+    ) -> Result<Option<UndoneKey>, Error> {
         let set = reading.origin.cluster.set;
         // A custodian who brings such a share shows that copies have outlived the records.
         let has_copy = self.share.share.is_some()
@@ -182,7 +187,11 @@ impl Restore {
             });
         }
         let key = self.undo.as_deref();
-        key.map(|key| undo::plan(key, reading)).transpose()
+        let undone = key.map(|key| undo::plan(key, reading)).transpose()?;
+        if let Some(left) = undone.as_ref().and_then(|it| undo::left_ended(it, reading)) {
+            context.dialog.warn(&left);
+        }
+        Ok(undone)
     }
 
     /// Completes the options from the origin. The new nodes are the plan's founders until they are in the ledger.
@@ -362,10 +371,14 @@ fn is_inherited(plan: &Plan, origin: &Origin) -> Result<bool, Error> {
     Ok(listing.newest().is_some())
 }
 
-/// Returns the names of the old nodes that answer this machine, other than the survivors.
-async fn running(origin: &Origin, context: Context<'_>) -> Option<String> {
+/// Returns the names of the old nodes that answer this machine, other than the survivors. The ledger knows those that have come since
+/// the backup, also by an earlier restore.
+async fn running(origin: &Origin, ledger: Option<&Ledger>, context: Context<'_>) -> Option<String> {
     let client = &context.profile.connect(DISCOVERY_MAX).ok()?;
-    let nodes = origin.cluster.nodes();
+    let ledger = ledger.filter(|ledger| ledger.restoring.is_none());
+    let later = ledger.into_iter().flat_map(|ledger| ledger.nodes.clone());
+    let later = later.filter(|node| !origin.cluster.members.contains_key(&node.id));
+    let nodes = origin.cluster.nodes().chain(later);
     let others = nodes.filter(|node| origin.survivors.iter().all(|old| old.id != node.id));
     let asked = others.map(
         async |Node {

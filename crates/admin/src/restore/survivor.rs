@@ -8,7 +8,7 @@ use super::reading::{Reading, end_of};
 use crate::backup::identity::Opener;
 use crate::limits::{AGREEMENT_PAUSE, STATUS_MAX};
 use crate::{Context, Error, fleet, text};
-use conclave_backup::{Identity, Source, Trust, read_checkpoint};
+use conclave_backup::{Identity, Owner, Source, Trust, are_incarnations_apart, read_checkpoint};
 use conclave_client::{Client, ClientError, v1};
 use conclave_core::members::Member;
 use conclave_core::{ClusterId, NodeId, PrincipalName, SetId, TimeMs};
@@ -229,6 +229,13 @@ impl Survivor {
         trust.follow(&self.verifier_key);
         let find = || Source::find(&place, Identity::default(), &trust);
         let repository = (!place.is_empty()).then(find).transpose()?;
+        let recovery = self.status.recovery.as_ref();
+        let incarnation = recovery.and_then(|it| ClusterId::from_slice(&it.incarnation));
+        let owner = repository.as_ref().zip(incarnation);
+        let owner = owner.map(|(source, incarnation)| source.listing().owner(incarnation));
+        if matches!(owner, Some(Owner::Other { has_taken_over }) if has_taken_over) {
+            return Err(self.of_another_history());
+        }
         if (repository.as_ref())
             .is_some_and(|source| end_of(source).is_none_or(|end| end > records))
         {
@@ -300,6 +307,9 @@ impl Survivor {
             mut origin,
             ..
         } = Reading::of(restore, opener, self.status.audit_size, now)?;
+        if are_incarnations_apart(origin.cluster.highest, self.cluster.highest) {
+            return Err(self.of_another_history());
+        }
         origin.source.survivor = Some(self.source(Some(RepositoryAhead {
             backup_records,
             root: replay.root(),
@@ -323,6 +333,18 @@ impl Survivor {
         origin.taken_at = origin.taken_at.max(self.recorded_at);
         origin.survivors.clone_from(&self.running);
         Ok(origin)
+    }
+
+    /// The numbers of records of two incarnations say nothing about which has more.
+    fn of_another_history(&self) -> Error {
+        Error::NothingDone {
+            problem: format!(
+                "the repository has the backups of another incarnation than {}, so each may have keys that the other lacks",
+                self.name
+            ),
+            remedy: "to begin from the node, leave out --from and --take-over, and give --backup-to a new place. To begin from the \
+                     repository, stop the node, keep its disk, and leave out --survivor",
+        }
     }
 
     fn source(&self, repository: Option<RepositoryAhead>) -> SurvivorSource {

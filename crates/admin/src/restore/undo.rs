@@ -3,7 +3,7 @@
 use super::reading::Reading;
 use crate::{Context, Error, text};
 use conclave_client::v1;
-use conclave_core::KeyState;
+use conclave_core::{KeyState, KeyVersion, Life, Transition, VersionNumber};
 use conclave_pki::UndoneKey;
 
 /// Returns what the restored state has of the key. Fails if it lacks the key's material.
@@ -37,6 +37,19 @@ pub(super) fn plan(name: &str, reading: &Reading) -> Result<UndoneKey, Error> {
             remedy: "leave the cluster running. If you have a copy of the repository from before the erasure, name it in --from",
         });
     }
+    let own = key
+        .versions
+        .get(VersionNumber(version))
+        .map(KeyVersion::life);
+    if own.into_iter().chain([key.info.life()]).any(is_deactivated) {
+        return Err(Error::NothingDone {
+            problem: format!(
+                "{shown} would come back DEACTIVATED, because --undo takes only the key's last ending back"
+            ),
+            remedy: "leave the cluster running. Find the record of the deactivation with `conclave key history`, and give it to --until. \
+                     This needs a backup from before that record",
+        });
+    }
     let state = if version == 0 {
         key.info.state
     } else {
@@ -47,6 +60,28 @@ pub(super) fn plan(name: &str, reading: &Reading) -> Result<UndoneKey, Error> {
         version,
         is_scheduled: state == KeyState::DestroyScheduled,
     })
+}
+
+fn is_deactivated(life: Life) -> bool {
+    let cancelled = life.after(Transition::CancelDestruction).unwrap_or(life);
+    cancelled.state == KeyState::Deactivated
+}
+
+/// Names the other versions that the restored key cannot use.
+pub(super) fn left_ended(undone: &UndoneKey, reading: &Reading) -> Option<String> {
+    let mut keys = reading.replay.state().keys().list("", None);
+    let key = keys.find(|key| key.info.name.as_str() == undone.name)?;
+    let mut ended = key.versions.iter().filter(|(number, version)| {
+        number.0 != undone.version
+            && (version.state == KeyState::Destroyed || is_deactivated(version.life()))
+    });
+    let (first, _) = ended.next()?;
+    Some(format!(
+        "--undo takes only the last ending back. Version {first} of {} and {} more stay destroyed or deactivated. If you need them, \
+         find their records with `conclave key history`, and give the first one to --until",
+        undone.name,
+        ended.count()
+    ))
 }
 
 /// Cancels the destruction that the undo has brought back, if the planner may, and looks at the key. Returns what is left to do.

@@ -172,7 +172,8 @@ async fn give_up(authority: &Directory, session: &Session) -> Result<(), CliErro
     let done = restore::give_up(authority, session.context()).await?;
     let text = || {
         let people = done.set_aside.as_ref().map_or_else(
-            || "Each principal that has moved to the new addresses runs `conclave renew --endpoint` with the old ones.".to_owned(),
+            || "When the old nodes run, run `conclave authority admit`, so that they learn of later revocations. Each principal that has moved \
+                to the new addresses runs `conclave renew --endpoint` with the old ones.".to_owned(),
             |dir| format!("Its authority is now in {}. Each principal that has enrolled with it needs a new invitation from the old authority.", dir.display()),
         );
         if !done.survivors.is_empty() {
