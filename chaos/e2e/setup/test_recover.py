@@ -1,6 +1,7 @@
 """The plan protects the cluster, and the custodians bring back what its administrator has ended (docs/operate/protection.md)."""
 
 import base64
+import json
 import os
 
 from world import Case
@@ -41,3 +42,25 @@ class Recover(Case):
         self.assertEqual(ops.data(f"conclave datakey decrypt {data_key['data_key_id']}"), base64.b64decode(data_key["plaintext"]))
         status = bob("custody protect")
         self.assertEqual((status["period_ms"], status["ending_count"]), (7 * 86_400_000, 0))
+
+    def test_custodians_and_auditors_are_not_misled_by_what_is_not_final(self):
+        world = self.world(1).plan("--hsm software --protection-period 7d").start().hold_ceremony()
+        ops, alice = world.ops, world.alice
+        for name in [f"demo/k{number}" for number in range(25)] + [f"people/{'f' * 32}"]:
+            ops(f"key create {name}")
+            ops(f"key destroy {name} --force")
+        self.assertIn("15 further ending(s) have no line here", "\n".join(alice.findings()))
+        self.assertEqual(ops("key recover --since 1d")["ending_count"], 25)
+        self.assertIn(b"It undoes the erasure of people", ops.attempt("conclave key recover --by ops").stderr)
+
+        ops.data("conclave encrypt demo/first --context customer=17", b"hello")
+        used = ops("audit root")["size"] - 1
+        ops(f"audit forget {used}")
+        lines = [json.loads(line) for line in ops.data("conclave audit export").splitlines()]
+        scheduling = next(line["sequence"] for line in lines if line["record"]["operation"] == "ScheduleForgetting")
+        lines[used]["personal"] = ""
+        lines[used]["record"].update(context=None, source_address=None, destination_context=None, forgotten_by=scheduling)
+        (ops.home / "export").write_text("".join(json.dumps(line) + "\n" for line in lines))
+        ops("audit archive --to archive")
+        key = ops("audit root")["verifier_key"]
+        self.assertIn("has not forgotten", ops.refused(f"conclave audit verify export --archive archive --verifier-key {key}"))

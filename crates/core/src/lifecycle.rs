@@ -105,6 +105,11 @@ impl Life {
         earlier: None,
     };
 
+    pub(crate) const DEACTIVATED: Self = Self {
+        state: KeyState::Deactivated,
+        earlier: None,
+    };
+
     pub(crate) const DESTROYED: Self = Self {
         state: KeyState::Destroyed,
         earlier: None,

@@ -87,6 +87,8 @@ pub const MISSING_NAMED_MAX: usize = 8;
 pub const RECIPIENT_BYTES_MAX: usize = 4 * 1024;
 /// A tick does at most this much work of each kind, so that no single `apply` takes long.
 pub const TICK_WORK_MAX: usize = 1_000;
+/// A change of a key with many versions counts as more work: once for each so many versions.
+pub(crate) const VERSIONS_PER_WORK: usize = 200;
 /// One hour to ten years.
 pub const ROTATION_PERIOD_MS: RangeInclusive<u64> = 3_600_000..=10 * 366 * 24 * 3_600_000;
 /// 1 to 90 days.

@@ -6,9 +6,9 @@ use crate::dialog::Topic;
 use crate::error::Error;
 use crate::{table, text};
 use conclave_client::{Client, ClientError, v1};
-use conclave_core::KeyringName;
 use conclave_core::custody::custodian_statement;
-use conclave_core::protection::Decision;
+use conclave_core::protection::{Decision, EndingKind, is_person_key};
+use conclave_core::{KeyName, KeyringName};
 use conclave_crypto::ShareFile;
 use conclave_crypto::custodian::CustodianKey;
 use std::collections::BTreeSet;
@@ -81,6 +81,9 @@ pub fn terms(request: &v1::CustodianRequest) -> String {
         ));
         lines.push(endings_table(&request.endings, request.ending_count));
     }
+    if request.endings.iter().any(is_erasure) {
+        lines.push("It undoes the erasure of people, whose data can then be read again.".into());
+    }
     let nameless = request.endings.iter().filter(|it| it.name_is_taken);
     for name in nameless
         .map(|it| text::one_line(&it.key))
@@ -91,6 +94,11 @@ pub fn terms(request: &v1::CustodianRequest) -> String {
         ));
     }
     lines.join("\n")
+}
+
+fn is_erasure(ending: &v1::Ending) -> bool {
+    (ending.kind.as_str(), ending.version) == (EndingKind::Destruction.as_str(), 0)
+        && KeyName::new(&ending.key).is_ok_and(|name| is_person_key(&name))
 }
 
 /// `count` includes the endings that are not listed.

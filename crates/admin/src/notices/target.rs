@@ -8,6 +8,7 @@ use conclave_input::{Input, Kind};
 use conclave_pki::NoticeTarget;
 use reqwest::Url;
 use reqwest::header::CONTENT_TYPE;
+use rustix::process::{Pid, Signal, kill_process_group};
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -67,9 +68,7 @@ impl Target {
         match self {
             Self::Chat(url) => post(url, "application/json", message.json().to_string()).await,
             Self::Ntfy(url) => post(url, "text/plain; charset=utf-8", text.to_owned()).await,
-            Self::Program(path) => tokio::time::timeout(NOTICE_DEADLINE, run(path, text))
-                .await
-                .unwrap_or_else(|_| Err("the program did not end in time".to_owned())),
+            Self::Program(path) => run(path, text).await,
         }
     }
 }
@@ -98,12 +97,22 @@ async fn run(path: &Path, text: &str) -> Result<(), String> {
     let failed = |error| format!("the program does not run: {error}");
     let mut command = Command::new(path);
     command.stdin(Stdio::piped()).stdout(Stdio::null());
-    let mut child = command.kill_on_drop(true).spawn().map_err(failed)?;
+    command.process_group(0).kill_on_drop(true);
+    let mut child = command.spawn().map_err(failed)?;
     let mut input = child.stdin.take().expect("it is a pipe");
-    // A program need not read its input. Its exit code says whether it has succeeded.
-    drop(input.write_all(format!("{text}\n").as_bytes()).await);
-    drop(input);
-    let status = child.wait().await.map_err(failed)?;
+    let ended = tokio::time::timeout(NOTICE_DEADLINE, async {
+        // A program need not read its input. Its exit code says whether it has succeeded.
+        drop(input.write_all(format!("{text}\n").as_bytes()).await);
+        drop(input);
+        child.wait().await
+    });
+    let Ok(status) = ended.await else {
+        // A script hangs in one of its children.
+        let group = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
+        let _has_ended = group.map(|group| kill_process_group(group, Signal::KILL));
+        return Err("the program did not end in time".to_owned());
+    };
+    let status = status.map_err(failed)?;
     (status.success().then_some(())).ok_or_else(|| format!("the program has ended with {status}"))
 }
 

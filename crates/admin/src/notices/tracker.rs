@@ -65,7 +65,15 @@ impl Tracker {
                 tracked.gone_since.get_or_insert(now);
             }
         }
-        (self.open).retain(|_, tracked| tracked.stage != Stage::Seen || !tracked.is_over(now));
+        let is_cut = warnings.iter().any(Warning::cuts_endings);
+        self.open.retain(|_, tracked| match tracked.stage {
+            Stage::Seen => !tracked.is_over(now),
+            Stage::Begun(_) => true,
+            // It may only have lost its line, so nobody hears that it has ended.
+            Stage::Delivered(_) => {
+                !(is_cut && tracked.gone_since.is_some() && tracked.warning.can_be_cut())
+            }
+        });
         (self.ended).retain(|_, at| at.0.abs_diff(time.0) < NOTICE_END_KEPT_MS);
         for (id, warning) in present {
             if self.open.len() < NOTICE_WARNINGS_MAX {
@@ -247,6 +255,16 @@ mod tests {
     }
 
     const NONE: [&str; 0] = [];
+
+    #[test]
+    fn an_ending_that_loses_its_line_has_not_ended() {
+        let ending = "the destruction of a/b (audit record 7), which is final at noon";
+        let further = "1 further ending(s) have no line here, up to audit record 7";
+        let mut senders = Senders::default();
+        assert_eq!(senders.see(&[ending]), [format!("+{ending}")]);
+        assert_eq!(senders.see(&[further]), [format!("+{further}")]);
+        assert_eq!(senders.see(&[]), [format!("-{further}")]);
+    }
 
     #[test]
     fn each_begin_and_each_end_is_delivered_once() {

@@ -39,6 +39,16 @@ impl Warning {
         u64::from_be_bytes(*digest.first_chunk().expect("it has 32 bytes"))
     }
 
+    /// Whether status has more endings than it names.
+    pub(super) fn cuts_endings(&self) -> bool {
+        self.text.contains(" further ending(s) have no line here")
+    }
+
+    /// Whether newer endings can push this warning out of status.
+    pub(super) fn can_be_cut(&self) -> bool {
+        self.text.contains("), which is final at ") || self.cuts_endings()
+    }
+
     pub(super) fn names(&self, name: &str) -> bool {
         (self.text.split(' ')).any(|word| bare(word) == name)
     }

@@ -11,7 +11,9 @@ use crate::limits::{
     LIMITS_PER_SUBJECT_MAX, RULES_PER_CHANGE_MAX, RULES_PER_KEYRING_MAX, RULES_PER_SUBJECT_MAX,
 };
 use crate::names::KeyName;
-use crate::refusal::{ApprovalRefusal, LimitedThing, LoginRefusal, Refusal, SharedThing};
+use crate::refusal::{
+    ApprovalRefusal, LimitedThing, LoginRefusal, Malformation, Refusal, SharedThing,
+};
 use crate::rows::Table;
 use crate::rules::{Effect, Identity, Permission, Rule, Scope, Target};
 use crate::shared::Shared;
@@ -30,6 +32,20 @@ pub struct RulesChange {
 }
 
 impl RulesChange {
+    /// Fails for a rule that no text stands for. Another site may send anything.
+    pub(crate) fn of_merge(rule: &Rule, is_added: bool) -> Result<Self, Refusal> {
+        if rule.to_string().parse().as_ref() != Ok(rule) {
+            return Err(Refusal::Malformed(Malformation::Text));
+        }
+        let mut change = Self::default();
+        if is_added {
+            change.add.insert(rule.clone());
+        } else {
+            change.remove.insert(rule.clone());
+        }
+        Ok(change)
+    }
+
     /// The keyring, or `*`.
     pub fn home(&self) -> Scope {
         self.rules().next().map_or(Scope::All, |it| it.scope.home())
@@ -112,6 +128,19 @@ impl Access {
         self.swap_rules(&add, &change.remove);
         self.settle(home.keyring(), None);
         checked.map(|()| add)
+    }
+
+    /// For a copy of the rules: makes the change, if [`Self::try_rules`] accepts it.
+    pub(crate) fn rehearse(
+        &mut self,
+        shared: &Shared,
+        custodians: &Custodians,
+        change: &RulesChange,
+        check_name: impl Fn(&KeyName) -> Result<(), Refusal>,
+    ) -> Result<(), Refusal> {
+        let add = self.try_rules(shared, custodians, change, check_name)?;
+        self.swap_rules(&change.remove, &add);
+        Ok(())
     }
 
     /// Changes the rules of one keyring, without any check.

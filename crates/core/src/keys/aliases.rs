@@ -127,6 +127,12 @@ impl Keys {
         }
     }
 
+    /// No rule can name an alias, in any spelling.
+    pub(crate) fn check_name_in_rule(&self, name: &KeyName) -> Result<(), Refusal> {
+        let taken = self.spelling_of(name);
+        taken.map_or(Ok(()), |name| self.check_not_alias(name))
+    }
+
     pub(super) fn check_no_alias(&self, name: &KeyName) -> Result<(), Refusal> {
         match self.alias(name) {
             None => Ok(()),

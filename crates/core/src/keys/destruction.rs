@@ -141,8 +141,12 @@ impl Keys {
             if self.may_begin_round(entry.clock) {
                 self.destroying = entry.clock;
             }
+            let key = self
+                .get(&name)
+                .filter(|_| shared.has(Feature::ProtectionPeriod));
+            let least = key.map_or(1, Key::work_of_change);
             let work = self.destroy(shared, access, entry, &name, version);
-            left = left.saturating_sub(work);
+            left = left.saturating_sub(work.max(least));
         }
     }
 

@@ -230,6 +230,7 @@ impl Keys {
             .capacity
             .check_share(SharedThing::DataKeys, keyring)?;
         self.put_back_data_key(shared, entry, id, theirs.clone());
+        shared.base.note_recorded(&mut shared.rows, id.0);
         shared.record_by_node(entry, Op::HandBackKey, self.data_key_note(access, id));
         Ok(())
     }

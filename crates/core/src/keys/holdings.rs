@@ -42,18 +42,21 @@ impl Keys {
     }
 
     /// The versions, and the whole key (`None`), whose compromise only the region knows. Each comes with its state here. Other states of
-    /// the region may be outdated, but nothing undoes a compromise.
+    /// the region may be outdated, but only a recovery undoes a compromise.
     pub fn unknown_compromises(&self, copy: &KeyCopy) -> Vec<(Option<VersionNumber>, Life)> {
         let key = self.by_id(copy.info.id);
         let key = key.filter(|it| it.info.name.keyring() == copy.info.name.keyring());
         let versions = copy
             .versions
             .iter()
-            .map(|(number, it)| (Some(*number), it.life()));
+            .map(|(number, it)| (Some(*number), it.life(), it.later.later.past));
         versions
-            .chain([(None, copy.info.life())])
-            .filter(|(_, theirs)| unscheduled(*theirs) == Life::COMPROMISED)
-            .filter_map(|(version, _)| Some((version, life_of(key?, version).ok()?)))
+            .chain([(None, copy.info.life(), copy.info.fields().past)])
+            .filter(|(version, theirs, past)| {
+                unscheduled(*theirs) == Life::COMPROMISED
+                    && key.is_some_and(|it| it.recoveries(*version) <= past.recoveries)
+            })
+            .filter_map(|(version, ..)| Some((version, life_of(key?, version).ok()?)))
             .filter(|(_, ours)| {
                 let state = unscheduled(*ours).state;
                 state == KeyState::PreActive || state.allows(Transition::MarkCompromised)

@@ -9,7 +9,7 @@ use crate::codec::Later;
 use crate::context::Labels;
 use crate::ids::{KeyId, Revision, TimeMs, VersionNumber};
 use crate::lifecycle::{KeyState, Life};
-use crate::limits::{KEY_BYTES, VERSION_BYTES};
+use crate::limits::{KEY_BYTES, VERSION_BYTES, VERSIONS_PER_WORK};
 use crate::material::Wrapped;
 use crate::names::KeyName;
 use crate::period::RotationPeriod;
@@ -197,6 +197,11 @@ pub struct KeyInfo {
 }
 
 impl Key {
+    /// What one change counts towards the work of an entry. Each change passes over all versions.
+    pub(crate) fn work_of_change(&self) -> usize {
+        (self.versions.count() / VERSIONS_PER_WORK).max(1)
+    }
+
     /// When the next version is due. `None` unless the key is ACTIVE and has a rotation period, and while the next version waits for
     /// a backup or for regions.
     pub fn next_rotation(&self) -> Option<TimeMs> {

@@ -122,19 +122,21 @@ impl Keys {
         }
     }
 
-    pub(crate) fn merge_labels(
+    /// `None` removes the label.
+    pub(crate) fn merge_label(
         &mut self,
         shared: &mut Shared,
         (entry, access): (Entry, &Access),
         id: KeyId,
-        labels: &Labels,
+        (label, value): (String, Option<String>),
     ) -> Option<()> {
-        let info = &self.by_id(id)?.info;
-        let names = info.labels.iter().map(|(name, _)| name);
-        let removed = names.filter(|it| labels.get(it).is_none());
-        let (name, removed) = (info.name.clone(), removed.map(str::to_owned).collect());
+        let name = self.names.get(&id)?.clone();
+        let (set, removed) = match value {
+            Some(value) => (Labels::of_key([(label, value)].into()).ok()?, [].into()),
+            None => (Labels::default(), [label].into()),
+        };
         let mut note = self.key_note(access, &name, None);
-        (self.set_labels(shared, entry, &name, labels, &removed, &mut note)).ok()?;
+        (self.set_labels(shared, entry, &name, &set, &removed, &mut note)).ok()?;
         shared.record_event(entry, Op::UpdateKeyLabels, note);
         Some(())
     }

@@ -52,6 +52,21 @@ impl Key {
         }
     }
 
+    /// Call this just before the part gets its state back, which saves the rows.
+    pub(super) fn count_recovery(&mut self, part: Part) {
+        if let Some(past) = self.past_mut(part) {
+            past.recoveries = past.recoveries.saturating_add(1);
+        }
+    }
+
+    pub(crate) fn recoveries(&self, part: Part) -> u16 {
+        let found = match part {
+            None => Some(self.info.fields().past),
+            Some(number) => self.versions.get(number).map(|it| it.later.later.past),
+        };
+        found.unwrap_or_default().recoveries
+    }
+
     /// Call this just before the part is destroyed, which saves the rows.
     pub(super) fn keep_last_lives(&mut self, destroyed: Part) {
         let ends = |(part, life): &(Part, Life)| {

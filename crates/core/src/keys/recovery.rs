@@ -58,8 +58,12 @@ impl Keys {
         // A deactivation has lost the state before DISABLED. SUSPENDED allows less than ACTIVE.
         let earlier = life.earlier.filter(|state| state.processes());
         let earlier = (to == KeyState::Disabled).then(|| earlier.unwrap_or(KeyState::Suspended));
+        let was_final = matches!(life.state, KeyState::Deactivated | KeyState::Compromised);
         let life = Life { state: to, earlier };
         self.update(shared, entry, &name, |key, rows| {
+            if was_final {
+                key.count_recovery(version);
+            }
             key.set_life(rows, version, life, None);
         });
         Some(name)

@@ -21,7 +21,8 @@ pub(crate) struct Base {
     /// Those of `keys`, in lower case. They have no row.
     names: BTreeSet<String>,
     rules: BTreeMap<Rule, RuleBase>,
-    /// The digests of the lines that the audit log has, because each node of the returning site sends all its states.
+    /// The digests of the merged differences, because each node of each returning site sends all its states. Also the ids of the data keys
+    /// that have come back.
     recorded: BTreeSet<[u8; 16]>,
 }
 
@@ -165,10 +166,13 @@ impl Base {
         }
     }
 
-    /// False if the audit log has this line already.
-    pub(crate) fn note_line(&mut self, rows: &mut Rows, line: &str) -> bool {
-        let digest = codec::digest(&line);
-        let is_new = !self.recorded.contains(&digest);
+    pub(crate) fn has_recorded(&self, digest: [u8; 16]) -> bool {
+        self.recorded.contains(&digest)
+    }
+
+    /// False if the digest was noted before.
+    pub(crate) fn note_recorded(&mut self, rows: &mut Rows, digest: [u8; 16]) -> bool {
+        let is_new = !self.has_recorded(digest);
         if is_new && self.split.is_some() {
             Row::Recorded(digest).save(rows, ());
             self.recorded.insert(digest);

@@ -1,11 +1,12 @@
 //! What a merge finds, and what custodians see of it.
 
 use super::split::Erasure;
-use crate::context::Labels;
+use crate::codec;
 use crate::ids::{DataKeyId, KeyId, TimeMs, VersionNumber};
-use crate::lifecycle::Life;
+use crate::lifecycle::{KeyState, Life};
 use crate::limits::{DIFFERENCE_BYTES_MAX, DIFFERENCE_LINE_BYTES_MAX};
 use crate::names::KeyName;
+use crate::refusal::Refusal;
 use crate::rules::Rule;
 use conclave_types::sha256;
 use serde::{Deserialize, Serialize};
@@ -19,6 +20,8 @@ pub struct Difference {
     /// The key whose history gets the line.
     pub(crate) key: Option<KeyId>,
     pub(crate) effect: Effect,
+    /// Of the key and the line before it was cut.
+    pub(crate) digest: [u8; 16],
 }
 
 /// What home does about a difference.
@@ -26,12 +29,17 @@ pub struct Difference {
 pub(crate) enum Effect {
     /// Home keeps what it has.
     Listed,
+    /// Like [`Self::Listed`], but material or a revocation of the returning site is lost.
+    Lost,
     /// The returning site hands material back afterwards.
     Returns,
     Life(Option<VersionNumber>, Life),
     /// Like [`Self::Life`], for what the site has destroyed. With an erasure, the material goes when the site has returned.
     Destroyed(Option<VersionNumber>, Life, Option<Erasure>),
-    Labels(Labels),
+    /// Takes a deactivation back, and leaves the part disabled.
+    Recovery(Option<VersionNumber>),
+    /// `None` removes the label.
+    Label(String, Option<String>),
     Alias(KeyName),
     /// Says whether home has the rule afterwards.
     Rule(Box<Rule>, bool),
@@ -48,7 +56,7 @@ pub(crate) enum DataKeyStep {
     Recover,
 }
 
-/// The difference as custodians see it. Erasures come first, and material that only returns comes last.
+/// The difference as custodians see it. Erasures come first, and then all else that is final. Material that only returns comes last.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Summary {
     /// The first lines, up to [`DIFFERENCE_BYTES_MAX`].
@@ -70,11 +78,34 @@ impl Difference {
                 line.push(it);
             }
         }
-        Self { line, key, effect }
+        Self {
+            line,
+            key,
+            effect,
+            digest: codec::digest(&(key, subject, words)),
+        }
+    }
+
+    pub(crate) fn of_rule(rule: &Rule, words: &str, effect: Effect) -> Self {
+        Self::new(&format!("rule `{rule}`"), words, None, effect)
+    }
+
+    pub(crate) fn of_refused_rule(rule: &Rule, is_added: bool, refusal: &Refusal) -> Self {
+        let change = if is_added { "get" } else { "remove" };
+        let words = format!("home cannot {change} it, so repeat this change by hand: {refusal}");
+        Self::of_rule(rule, &words, Effect::Lost)
     }
 }
 
 impl Effect {
+    /// Whether an administrator of home can take the change back. The next site that brings it must not make it again.
+    pub(crate) fn is_made_once(&self) -> bool {
+        matches!(
+            self,
+            Self::Life(..) | Self::Recovery(_) | Self::Label(..) | Self::Alias(_) | Self::Rule(..)
+        )
+    }
+
     /// A merge never lets a version protect again, so each change of its state stops it.
     pub(crate) fn stops(&self, version: VersionNumber) -> bool {
         matches!(self, Self::Life(part, _) | Self::Destroyed(part, ..) if *part == Some(version))
@@ -86,13 +117,16 @@ impl Summary {
         for Difference { line, effect, .. } in differences {
             let (rank, erasure) = match effect {
                 Effect::Destroyed(.., erasure) => (0, erasure),
+                Effect::Life(_, life) if life.state == KeyState::Deactivated => (1, None),
+                Effect::Lost | Effect::DataKey(_, DataKeyStep::Delete) => (1, None),
                 Effect::Life(..)
-                | Effect::Labels(_)
+                | Effect::Recovery(_)
+                | Effect::Label(..)
                 | Effect::Alias(_)
                 | Effect::Rule(..)
-                | Effect::DataKey(..) => (1, None),
-                Effect::Listed => (2, None),
-                Effect::Returns => (3, None),
+                | Effect::DataKey(..) => (2, None),
+                Effect::Listed => (3, None),
+                Effect::Returns => (4, None),
             };
             self.lines.insert((rank, line), erasure);
             self.count = self.count.saturating_add(1);

@@ -26,6 +26,8 @@ pub struct KeyFacts {
 pub struct Past {
     /// How often its destruction was cancelled.
     pub cancellations: u16,
+    /// How often custodians have taken its deactivation or its compromise back.
+    pub recoveries: u16,
     /// Its state just before it was destroyed. The other site can still cancel the destruction, and must then keep to this.
     pub last_life: Option<Life>,
 }

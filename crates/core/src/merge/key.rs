@@ -6,7 +6,7 @@ use super::life::{Side, merge_life};
 use super::split::Erasure;
 use crate::context::Labels;
 use crate::ids::VersionNumber;
-use crate::lifecycle::{KeyState, Life};
+use crate::lifecycle::{KeyState, Life, Transition};
 use crate::names::KeyName;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,6 +60,10 @@ impl Keys<'_> {
         };
         let ours = *self.home.lives.get(&part)?;
         let base = self.base.and_then(|it| it.lives.get(&part)).copied();
+        let recoveries = |site: &KeyFacts| site.past(part).recoveries;
+        if base == Some(theirs) && recoveries(self.home) > recoveries(self.returning) {
+            return None;
+        }
         let is_used = (self.is_used_at_home)(part);
         let is_needed = !self.is_signed || is_used || (self.is_wrapping)(part);
         let stays_scheduled =
@@ -101,6 +105,11 @@ impl Keys<'_> {
         } else if is_destroyed {
             let result = format!("It will be {}", words(merged));
             (result, Effect::Destroyed(part, merged, None))
+        } else if recoveries(self.returning) > recoveries(self.home)
+            && is_undone(base, merged, theirs)
+        {
+            let result = "The custodians of that site have recovered it. It will be DISABLED";
+            (result.to_owned(), Effect::Recovery(part))
         } else if merged != ours {
             let result = format!("It will be {}", words(merged));
             (result, Effect::Life(part, merged))
@@ -129,13 +138,13 @@ impl Keys<'_> {
                 Some(value) => changed.insert(name.to_owned(), value.to_owned()),
                 None => changed.remove(name),
             };
-            let taken = Labels::of_key(changed.clone()).ok();
-            let (result, effect) = match taken.filter(|_| base == Some(here)) {
-                Some(labels) => {
-                    merged = changed;
-                    ("Home takes that", Effect::Labels(labels))
-                }
-                None => ("Home keeps its own", Effect::Listed),
+            let fits = Labels::of_key(changed.clone()).is_ok();
+            let (result, effect) = if fits && base == Some(here) {
+                merged = changed;
+                let effect = Effect::Label(name.to_owned(), there.map(str::to_owned));
+                ("Home takes that", effect)
+            } else {
+                ("Home keeps its own", Effect::Listed)
             };
             let [here, there] = [here, there].map(|it| it.map_or("unset".into(), quoted));
             let name = quoted(name);
@@ -192,6 +201,17 @@ impl Keys<'_> {
         let ours = self.home;
         Difference::new(&ours.subject(part), words, Some(ours.id), effect)
     }
+}
+
+/// Whether only a deactivation from before the split is left, which the returning site no longer has.
+fn is_undone(base: Option<Life>, merged: Life, theirs: Life) -> bool {
+    let is_deactivated = |life: Life| {
+        let cancelled = life.after(Transition::CancelDestruction).unwrap_or(life);
+        cancelled.state == KeyState::Deactivated
+    };
+    merged.state == KeyState::Deactivated
+        && base.is_none_or(is_deactivated)
+        && (theirs.state.processes() || theirs.state == KeyState::Disabled)
 }
 
 /// Also names a way back that is not the usual one.

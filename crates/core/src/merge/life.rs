@@ -45,7 +45,7 @@ pub fn merge_life(base: Option<Life>, home: Side, returning: Side, is_needed: bo
     let is_off = |it: Parts| it.is_disabled && it.stage.processes();
     let has_disabled = (is_off(theirs) && !base.is_some_and(is_off))
         || (theirs.is_scheduled && was_scheduled != Some(true));
-    // Nothing undoes a compromise, so it counts even if home knew of it.
+    // A compromise counts even if home knew of it. The caller leaves out one that home has recovered from.
     let is_news =
         theirs.stage == KeyState::Compromised || base.is_none_or(|it| it.stage != theirs.stage);
     let moves = is_news && rank(theirs.stage) > rank(ours.stage);

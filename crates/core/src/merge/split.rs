@@ -13,6 +13,8 @@ pub struct Split {
     pub keyrings: BTreeMap<KeyringName, Revision>,
     /// The sites that have not returned yet. The id is zero if a restore knows only the name.
     pub awaited: BTreeMap<RegionName, ClusterId>,
+    /// The sites that have followed this one since.
+    pub(crate) returned: BTreeSet<ClusterId>,
     /// The entry that began the split.
     pub since: Revision,
     /// Zero if it is unknown.

@@ -98,7 +98,9 @@ impl Selection {
         };
         let is_named = ending.key.as_ref().is_some_and(has_key)
             || (ending.id.data_key()).is_some_and(|id| self.data_keys.contains(&id));
-        (is_named || self.named() == 0)
+        // Erasures are routine, so a time alone does not choose them.
+        let is_by_time = self.by.is_none() && self.since.is_some();
+        (is_named || (self.named() == 0 && !(is_by_time && ending.is_erasure())))
             && (self.by.is_none() || self.by == ending.by)
             && self.since.is_none_or(|since| ending.at >= since)
     }
@@ -142,7 +144,9 @@ impl fmt::Display for Selection {
         let keyrings = self.keyrings.iter().map(|name| format!("keyring {name}"));
         let data_keys = self.data_keys.iter().map(|id| format!("data key {id}"));
         let named: Vec<_> = keys.chain(keyrings).chain(data_keys).collect();
-        if named.is_empty() {
+        if named.is_empty() && self.by.is_none() && self.since.is_some() {
+            return f.write_str(", except the erasures of people");
+        } else if named.is_empty() {
             return Ok(());
         }
         write!(f, " of {}", named.join(", "))

@@ -37,7 +37,7 @@ pub struct Ending {
     pub id: EndingId,
     /// The key, or the key of the data key, with the name that it had then. `None` for a forgetting.
     pub key: Option<(KeyId, KeyName)>,
-    /// `None` for a re-wrap policy, and for a destruction from before the protection or from another site.
+    /// `None` for a re-wrap policy, for a destruction from before the protection, and for what a merge has brought.
     pub by: Option<PrincipalName>,
     pub record: AuditSequence,
     pub at: TimeMs,

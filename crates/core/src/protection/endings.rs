@@ -21,8 +21,10 @@ pub struct Group {
 pub struct Endings {
     by_id: BTreeMap<EndingId, Ending>,
     by_date: BTreeSet<(TimeMs, EndingId)>,
-    /// Those that people are told of one by one.
+    /// Those that people are told of one by one, except for those of data keys.
     by_record: BTreeSet<(AuditSequence, EndingId)>,
+    /// Applications may delete data keys all the time. That must hide no other ending.
+    data_keys_by_record: BTreeSet<(AuditSequence, EndingId)>,
     /// All that people are told of, by the time at which they are final.
     groups: BTreeMap<Group, BTreeSet<(TimeMs, EndingId)>>,
 }
@@ -37,10 +39,10 @@ impl Endings {
         self.by_id.values()
     }
 
-    /// The endings that people are told of one by one, the newest first.
-    pub fn newest(&self) -> impl ExactSizeIterator<Item = &Ending> {
+    /// The endings that people are told of one by one, the newest first. The second list has those of data keys.
+    pub fn newest(&self) -> [impl ExactSizeIterator<Item = &Ending>; 2] {
         let ending = |(_, id): &(_, EndingId)| self.get(*id).expect("the index follows the map");
-        self.by_record.iter().rev().map(ending)
+        [&self.by_record, &self.data_keys_by_record].map(|index| index.iter().rev().map(ending))
     }
 
     /// All endings that people are told of: each group with its size, and the time at which its first ending is final.
@@ -75,7 +77,7 @@ impl Endings {
     pub(crate) fn remove(&mut self, shared: &mut Shared, id: EndingId) -> Option<Ending> {
         let ending = self.by_id.remove(&id)?;
         self.by_date.remove(&(ending.final_at, id));
-        self.by_record.remove(&(ending.record, id));
+        self.index_of(id).remove(&(ending.record, id));
         let group = group_of(&ending);
         if let Some(dates) = self.groups.get_mut(&group) {
             dates.remove(&(ending.final_at, id));
@@ -109,6 +111,13 @@ impl Endings {
         }
     }
 
+    fn index_of(&mut self, id: EndingId) -> &mut BTreeSet<(AuditSequence, EndingId)> {
+        match id.data_key() {
+            None => &mut self.by_record,
+            Some(_) => &mut self.data_keys_by_record,
+        }
+    }
+
     fn insert(&mut self, shared: &mut Shared, ending: Ending) {
         let (id, date) = (ending.id, (ending.final_at, ending.id));
         self.by_date.insert(date);
@@ -118,7 +127,7 @@ impl Endings {
                 .or_default()
                 .insert(date);
             if !ending.is_erasure() {
-                self.by_record.insert((ending.record, id));
+                self.index_of(id).insert((ending.record, id));
             }
         }
         if let Some((_, name)) = &ending.key {

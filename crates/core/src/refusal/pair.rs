@@ -90,4 +90,8 @@ pub enum PairRefusal {
         "this site is home, and has not heard of a newer one: see `conclave region status` in both sites"
     )]
     IsHome,
+    #[error(
+        "a switchover would end the wait for {0}, which has not returned: link it to this site, or have the custodians run `conclave region give-up`"
+    )]
+    AwaitsSites(String),
 }

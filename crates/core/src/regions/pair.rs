@@ -8,7 +8,7 @@ use super::voucher::PairProof;
 use crate::codec::{self, Later};
 use crate::custody::{HsmCard, Signatures};
 use crate::ids::{ClusterId, Fingerprint, Revision, TimeMs};
-use crate::limits::{LEASE_MS, RULES_PER_CHANGE_MAX, SHARES_MAX};
+use crate::limits::{LEASE_MS, REGIONS_MAX, RULES_PER_CHANGE_MAX, SHARES_MAX};
 use crate::merge::Summary;
 use crate::names::{KeyringName, RegionName};
 use crate::rules::{Rule, Scope};
@@ -43,6 +43,8 @@ pub struct Site {
 pub struct SiteFields {
     /// From the site that stays home: what a merge with the other will find.
     pub difference: Option<Summary>,
+    /// From a restored site: the regions that have not returned to it.
+    pub awaited: BTreeMap<RegionName, ClusterId>,
     pub later: Later<()>,
 }
 
@@ -103,6 +105,7 @@ impl Site {
             && self.rules.len() <= RULES_PER_CHANGE_MAX
             && self.rules.iter().all(is_above)
             && (self.later.difference.as_ref()).is_none_or(Summary::is_bounded)
+            && self.later.awaited.len() <= REGIONS_MAX
             && self.keyrings.len() <= SHARES_MAX
             && self
                 .keyrings

@@ -6,7 +6,9 @@ use crate::entry::Entry;
 use crate::ids::{Fingerprint, Revision};
 use crate::level::Feature;
 use crate::refusal::{Malformation, Refusal};
-use crate::regions::{Announcement, Answer, Claim, LinkState, PairEvent, Proposal, Role, Site};
+use crate::regions::{
+    Announcement, Answer, Claim, LinkState, PairEvent, Proposal, Role, Site, SiteFields,
+};
 
 impl State {
     /// The node adds the link and the contact. `None` if there is nobody to call.
@@ -145,7 +147,7 @@ impl State {
                     is_home: !theirs.is_home,
                     rules: std::collections::BTreeSet::new(),
                     keyrings: self.keyrings_to_hand_back(),
-                    later: Later::default(),
+                    later: Later(self.site_fields()),
                 };
                 let new = || Proposal::new(ours, false, *salt, entry.time);
                 let mut proposal = self.proposal_of(theirs).cloned().unwrap_or_else(new);
@@ -195,6 +197,14 @@ impl State {
         Ok(self.proposal_of(theirs).is_none_or(|it| {
             it.theirs.as_ref() != Some(theirs) || (it.is_approved && it.id() == approved)
         }))
+    }
+
+    fn site_fields(&self) -> SiteFields {
+        let split = self.shared.base.split();
+        SiteFields {
+            awaited: split.map(|it| it.awaited.clone()).unwrap_or_default(),
+            ..SiteFields::default()
+        }
     }
 
     /// The proposal of the other site, unless something has changed on which custodians decide.

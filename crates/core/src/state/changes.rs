@@ -183,12 +183,8 @@ impl State {
         &mut self,
         change: &RulesChange,
     ) -> Result<BTreeSet<Rule>, Refusal> {
-        let keys = &self.keys;
-        self.access
-            .try_rules(&self.shared, &self.custodians, change, |name| {
-                keys.spelling_of(name)
-                    .map_or(Ok(()), |name| keys.check_not_alias(name))
-            })
+        let check_name = |name: &KeyName| self.keys.check_name_in_rule(name);
+        (self.access).try_rules(&self.shared, &self.custodians, change, check_name)
     }
 
     /// Changes the rules of one keyring without any check, and ends what depended on them.

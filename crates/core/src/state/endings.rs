@@ -214,6 +214,14 @@ impl State {
         ending.map(drop)
     }
 
+    /// For an ending without a caller: whether a merge has brought it, and it would be final otherwise. A merged destruction is adopted.
+    fn is_merged(&self, kind: Kind, key: KeyId, kept: &Kept) -> bool {
+        (kind.is_told() || Kind::OF_DATA_KEYS.contains(&kind))
+            && kind != Kind::Destruction
+            && *kept != Kept::State(KeyState::DestroyScheduled)
+            && self.keys.own_life(key, None).is_some()
+    }
+
     /// Does nothing in a keyring without protection, and for what a region only hears from its home.
     fn put_ending(&mut self, record: &AuditRecord, id: EndingId, kept: Kept) -> Option<()> {
         let key = KeyId::from_slice(&record.key_id).zip(KeyName::new(&record.key).ok());
@@ -226,6 +234,9 @@ impl State {
                 .endings()
                 .get(EndingId::of_key(*key, None, Kind::Policy));
             policy.and_then(|policy| policy.by.clone())
+        } else if record.principal.is_empty() {
+            self.is_merged(id.kind, key.as_ref()?.0, &kept)
+                .then_some(None)?
         } else {
             Some(PrincipalName::new(&record.principal).ok()?)
         };

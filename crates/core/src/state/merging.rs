@@ -2,16 +2,17 @@
 //! restrict it.
 
 use super::State;
+use super::differences::Returning;
 use crate::access::RulesChange;
 use crate::audit::Note;
 use crate::entry::Entry;
 use crate::ids::Fingerprint;
 use crate::keys::{Key, KeyCopy};
 use crate::level::Feature;
-use crate::lifecycle::KeyState;
-use crate::merge::{Difference, Effect};
+use crate::lifecycle::{KeyState, Life};
+use crate::merge::{DataKeyStep, Difference, Effect};
 use crate::names::KeyringName;
-use crate::refusal::{Malformation, Refusal};
+use crate::refusal::Refusal;
 use crate::regions::{States, StatesPage, Update};
 use crate::rules::{Rule, Scope};
 use conclave_record::AuditOperation as Op;
@@ -32,7 +33,9 @@ impl State {
         Ok(match self.regions.partner_with(link) {
             _ if is_outside => Vec::new(),
             Some(_) => self.preview(page),
-            None => self.differences(page, false),
+            // What it holds now is a copy of this site's keys.
+            None if self.has_returned(link) => self.differences(page, Returning::Again),
+            None => self.differences(page, Returning::Region),
         })
     }
 
@@ -42,14 +45,15 @@ impl State {
         link: Fingerprint,
         page: &StatesPage,
     ) -> Result<(), Refusal> {
-        for Difference { line, key, effect } in self.differences_over(link, page)? {
-            let key = key.and_then(|id| Some((id, self.keys.by_id(id)?.info.name.clone())));
+        for difference in self.differences_over(link, page)? {
+            let key =
+                (difference.key).and_then(|id| Some((id, self.keys.by_id(id)?.info.name.clone())));
             let note = key.as_ref().map_or_else(Note::default, |(_, name)| {
                 self.keys.key_note(&self.access, name, None)
             });
-            self.record_merge(entry, &line, note);
+            self.record_merge(entry, &difference, note);
             let (keys, shared, cause) = (&mut self.keys, &mut self.shared, (entry, &self.access));
-            match (effect, &key) {
+            match (difference.effect, &key) {
                 (Effect::Life(part, life), Some((id, _))) => {
                     keys.merge_life(shared, cause, (*id, part), life);
                 }
@@ -59,17 +63,24 @@ impl State {
                     }
                     keys.merge_life(shared, cause, (*id, part), life);
                 }
-                (Effect::Labels(labels), Some((id, _))) => {
-                    keys.merge_labels(shared, cause, *id, &labels);
+                (Effect::Recovery(part), Some((id, _))) => {
+                    keys.merge_life(shared, cause, (*id, part), Life::DEACTIVATED);
+                    self.recover_merged(entry, *id, part);
+                }
+                (Effect::Label(name, value), Some((id, _))) => {
+                    keys.merge_label(shared, cause, *id, (name, value));
                 }
                 (Effect::Alias(alias), Some((id, _))) => {
                     keys.merge_alias(shared, cause, *id, &alias);
                 }
                 (Effect::DataKey(id, step), _) => {
+                    let deleted = keys.data_key(id).filter(|_| step == DataKeyStep::Delete);
+                    self.deleted_data_key = deleted.cloned().map(Box::new);
                     keys.merge_data_key(shared, cause, id, step);
+                    self.note_endings();
                 }
-                (Effect::Rule(rule, is_added), _) => self.merge_rule(entry, *rule, is_added),
-                (Effect::Listed | Effect::Returns, _) | (_, None) => continue,
+                (Effect::Rule(rule, is_added), _) => self.merge_rule(entry, &rule, is_added),
+                (Effect::Listed | Effect::Lost | Effect::Returns, _) | (_, None) => continue,
             }
             if let Some((_, name)) = key {
                 (self.clouds).note_change_of(&mut self.shared, entry, name.as_str());
@@ -127,37 +138,26 @@ impl State {
         let rules = self.access.rules_on(lost.keyring_str()).filter(restricts);
         for rule in rules.cloned().collect::<Vec<_>>() {
             let scope = Scope::Key(given.clone());
-            self.merge_rule(entry, Rule { scope, ..rule }, true);
+            self.merge_rule(entry, &Rule { scope, ..rule }, true);
         }
     }
 
     /// A change that no administrator could make, such as removing the last one, is only recorded.
-    fn merge_rule(&mut self, entry: Entry, rule: Rule, is_added: bool) {
-        let (mut change, subject) = (RulesChange::default(), format!("rule `{rule}`"));
-        let is_sound = rule.to_string().parse().as_ref() == Ok(&rule);
-        if is_added {
-            change.add.insert(rule);
-        } else {
-            change.remove.insert(rule);
-        }
-        let checked = if is_sound {
-            self.check_rules_change(&change)
-        } else {
-            Err(Refusal::Malformed(Malformation::Text))
-        };
+    fn merge_rule(&mut self, entry: Entry, rule: &Rule, is_added: bool) {
+        let checked = RulesChange::of_merge(rule, is_added)
+            .and_then(|change| Ok((self.check_rules_change(&change)?, change.remove)));
         match checked {
-            Ok(add) => self.change_rules_as_node(entry, &change.remove, &add),
+            Ok((add, remove)) => self.change_rules_as_node(entry, &remove, &add),
             Err(refusal) => {
-                let words = format!("home cannot change it: {refusal}");
-                let difference = Difference::new(&subject, &words, None, Effect::Listed);
-                self.record_merge(entry, &difference.line, Note::default());
+                let difference = Difference::of_refused_rule(rule, is_added, &refusal);
+                self.record_merge(entry, &difference, Note::default());
             }
         }
     }
 
-    fn record_merge(&mut self, entry: Entry, line: &str, note: Note) {
-        if self.shared.base.note_line(&mut self.shared.rows, line) {
-            let detail = line.to_owned().into();
+    fn record_merge(&mut self, entry: Entry, difference: &Difference, note: Note) {
+        if (self.shared.base).note_recorded(&mut self.shared.rows, difference.digest) {
+            let detail = difference.line.clone().into();
             (self.shared).record_event(entry, Op::Merge, Note { detail, ..note });
         }
     }

@@ -4,7 +4,7 @@ use super::State;
 use crate::audit::{Note, Replay, Replayed};
 use crate::entry::Entry;
 use crate::ids::{AuditSequence, DataKeyId, KeyId, VersionNumber};
-use crate::keys::{Keys, Restoration, RewrapPolicy};
+use crate::keys::{Key, Keys, Restoration, RewrapPolicy};
 use crate::lifecycle::KeyState;
 use crate::limits::TICK_WORK_MAX;
 use crate::names::KeyName;
@@ -34,8 +34,8 @@ impl State {
         if self.protection.decided.recoveries.is_empty() {
             return true;
         }
-        let mut last = None;
-        for _ in 0..TICK_WORK_MAX {
+        let (mut last, mut left) = (None, TICK_WORK_MAX);
+        while left > 0 {
             let recoveries = &self.protection.decided.recoveries;
             let is_next = |ending: &&Ending| {
                 let takes = |(selection, before): &(Selection, AuditSequence)| {
@@ -52,6 +52,8 @@ impl State {
                 self.protection.decided.recoveries.clear();
                 break;
             };
+            let key = self.keys.by_id(KeyId(id.subject));
+            left = left.saturating_sub(key.map_or(1, Key::work_of_change));
             self.undo(entry, id);
         }
         self.protection.save_settings(&mut self.shared);
@@ -105,6 +107,27 @@ impl State {
             .rows
             .save_history(id, AuditSequence(record.sequence));
         Ok(Replayed::Done)
+    }
+
+    /// The custodians of a returning site have taken this deactivation back.
+    pub(super) fn recover_merged(
+        &mut self,
+        entry: Entry,
+        id: KeyId,
+        version: Option<VersionNumber>,
+    ) -> Option<()> {
+        let (name, to) = (self.keys.by_id(id)?.info.name.clone(), KeyState::Disabled);
+        self.forget_ending(EndingId::of_key(id, version, Kind::Deactivation));
+        if version.is_some() {
+            self.stop_policy(entry, id);
+        }
+        (self.keys).recover(&mut self.shared, entry, (id, version), (to, &name))?;
+        let note = Note {
+            detail: StateChange::new(KeyState::Deactivated, to).into(),
+            ..self.keys.key_note(&self.access, &name, version)
+        };
+        self.shared.record_event(entry, Op::RecoverKey, note);
+        Some(())
     }
 
     /// False while a newer ending lies on top of this one, and if its key is gone or belongs to another site.

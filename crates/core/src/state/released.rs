@@ -42,6 +42,7 @@ const GUARDED_IN_APPLY: &[&str] = &[
     "PairRefusal.21 IsHome: unit",
     // So does `State::begin_split`.
     "PairRefusal.20 InSplit: string",
+    "PairRefusal.22 AwaitsSites: string",
     // Only a change of level 5 gives sites up.
     "PairRefusal.19 NoSplit: unit",
 ];

@@ -1,14 +1,15 @@
 //! At the home of a pair: proposes the merge to a site that must return, and links this site again (docs/adr/0095).
 
 use super::State;
+use super::differences::Returning;
 use super::splits::NO_COPY;
 use crate::entry::Entry;
-use crate::ids::{Fingerprint, TimeMs};
+use crate::ids::{ClusterId, Fingerprint, TimeMs};
 use crate::keys::check_shareable;
 use crate::level::Feature;
 use crate::limits::QUOTA_PERCENT_DEFAULT;
 use crate::merge::{Basis, Difference, Summary};
-use crate::names::KeyringName;
+use crate::names::{KeyringName, RegionName};
 use crate::places::PlaceKind;
 use crate::refusal::{Refusal, RegionRefusal};
 use crate::regions::{
@@ -32,7 +33,8 @@ impl State {
 
     /// What a merge would find in a page of the other site. This site says nothing about a keyring that it has never shared.
     pub fn preview(&self, page: &StatesPage) -> Vec<Difference> {
-        let found = (self.has_shared(&page.keyring)).then(|| self.differences(page, true));
+        let found =
+            (self.has_shared(&page.keyring)).then(|| self.differences(page, Returning::Partner));
         found.unwrap_or_default()
     }
 
@@ -96,7 +98,16 @@ impl State {
             terms.insert(keyring.clone(), own.unwrap_or(*theirs));
         }
         let keyrings = terms.keys().map(|it| (it.clone(), NO_COPY));
-        let awaited = [(partner.name.clone(), home.cluster)];
+        // A restored site lacks what only its regions have.
+        let returned = self.shared.base.split().map(|it| &it.returned);
+        let is_missing = |(name, cluster): &(RegionName, ClusterId)| {
+            *name != partner.own_name
+                && Some(*cluster) != self.cluster
+                && returned.is_none_or(|it| !it.contains(cluster))
+        };
+        let regions = theirs.later.awaited.clone().into_iter().filter(is_missing);
+        let mut awaited: Vec<_> = regions.collect();
+        awaited.push((partner.name.clone(), home.cluster));
         self.begin_split((entry, TimeMs(0)), Basis::Unknown, keyrings, awaited);
         if let Some(mut split) = self.shared.base.split().cloned() {
             let signed = ours.later.difference.as_ref();

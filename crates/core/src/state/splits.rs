@@ -14,7 +14,7 @@ use crate::refusal::{PairRefusal, Refusal};
 use crate::regions::{Ballot, Decision, Home, LinkState, Proof, Regions, Role};
 use crate::shared::Shared;
 use conclave_record::AuditOperation as Op;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// For a keyring whose base is that of no copy.
 pub(super) const NO_COPY: Revision = Revision(u64::MAX);
@@ -47,10 +47,11 @@ impl State {
             basis,
             keyrings: BTreeMap::new(),
             awaited: BTreeMap::new(),
+            returned: BTreeSet::new(),
             since: entry.revision,
             at,
             first_record: self.shared.audit.next(),
-            erasures: std::collections::BTreeSet::new(),
+            erasures: BTreeSet::new(),
             later: Later::default(),
         });
         for (keyring, known) in keyrings {
@@ -60,6 +61,7 @@ impl State {
             let is_same = |it: &ClusterId| *it == cluster && cluster != ClusterId::default();
             split.awaited.retain(|_, it| !is_same(it));
             split.awaited.insert(name, cluster);
+            split.returned.remove(&cluster);
         }
         if !split.keyrings.is_empty() && !split.awaited.is_empty() {
             self.shared.base.put_split(&mut self.shared.rows, split);
@@ -134,30 +136,34 @@ impl State {
         Ok(())
     }
 
+    pub(super) fn has_returned(&self, link: Fingerprint) -> bool {
+        let found = self.shared.base.split().zip(self.regions.link(link));
+        found.is_some_and(|(split, (_, link))| split.returned.contains(&link.offer.region))
+    }
+
     /// After a renewal, which a site only asks for when it has handed everything back.
     pub(super) fn note_return(&mut self, entry: Entry, link: Fingerprint) {
-        let (Some(split), Some((name, link))) = (self.split(), self.regions.link(link)) else {
+        let split = self.shared.base.split();
+        let split = split.filter(|_| self.regions.role() == Role::Home);
+        let link = self.regions.link(link);
+        let link = link.filter(|(_, it)| it.state == LinkState::Linked);
+        let (Some(mut split), Some((name, link))) = (split.cloned(), link) else {
             return;
         };
-        let is_it = |(awaited, cluster): &(&RegionName, &ClusterId)| {
-            **cluster == link.offer.region
-                || (*awaited == name && **cluster == ClusterId::default())
-        };
-        let found = split.awaited.iter().find(is_it);
-        let Some((awaited, _)) = found.filter(|_| link.state == LinkState::Linked) else {
-            return;
-        };
-        let (words, mut split) = (format!("{name} has returned"), split.clone());
-        split.awaited.remove(awaited);
-        if self.regions.is_standby(link) {
+        let (words, was_open) = (format!("{name} has returned"), split.is_open());
+        split.returned.insert(link.offer.region);
+        split.awaited.retain(|awaited, cluster| {
+            *cluster != link.offer.region && (awaited != name || *cluster != ClusterId::default())
+        });
+        if was_open && self.regions.is_standby(link) {
             for erasure in std::mem::take(&mut split.erasures) {
                 let cause = (entry, &self.access);
                 (self.keys).erase_merged(&mut self.shared, cause, erasure, split.at);
             }
         }
-        if split.awaited.is_empty() {
+        if was_open && split.awaited.is_empty() {
             self.end_split(entry, words);
-        } else {
+        } else if self.shared.base.split() != Some(&split) {
             self.shared.base.put_split(&mut self.shared.rows, split);
         }
     }

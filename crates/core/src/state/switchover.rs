@@ -70,6 +70,9 @@ impl State {
                     keyring.clone(),
                 ));
             }
+            if let Some(split) = self.split() {
+                return Err(PairRefusal::AwaitsSites(split.awaited_words()));
+            }
             if standby.shares.is_empty() {
                 return Err(PairRefusal::NoKeyring(partner.name.clone()));
             }

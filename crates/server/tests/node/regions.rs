@@ -9,6 +9,7 @@ mod hsm_keys;
 mod leases;
 mod levels;
 mod linking;
+mod merged_decisions;
 mod merged_destructions;
 mod merging;
 mod pairing;

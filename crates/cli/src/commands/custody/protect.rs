@@ -72,7 +72,7 @@ pub(crate) struct RecoverArgs {
     /// Only what this principal has ended
     #[arg(long, value_name = "PRINCIPAL", value_parser = principal, group = "what")]
     by: Option<String>,
-    /// Only what has ended since this time, or for so long, as in 6d
+    /// Only what has ended since this time, or for so long, as in 6d. Alone, this leaves the erasures of people out
     #[arg(long, value_name = "TIME", value_parser = past_moment, group = "what")]
     since: Option<Timestamp>,
     /// All that is not final yet, also the erasures of people

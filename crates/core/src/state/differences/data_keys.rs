@@ -39,7 +39,7 @@ impl Comparison<'_> {
                 format!(
                     "only the returning site has it, under a key or version that is {state} at home"
                 ),
-                Effect::Listed,
+                Effect::Lost,
             ),
             (None, None) if id != theirs.id => (
                 format!(
@@ -66,10 +66,19 @@ impl Comparison<'_> {
         id: DataKeyId,
     ) -> Option<Difference> {
         let (keys, shared) = (&self.state.keys, &self.state.shared);
-        let keyring = keys.by_id(keys.data_key(id)?.key)?.info.name.keyring();
+        let ours = keys.data_key(id)?;
+        let keyring = keys.by_id(ours.key)?.info.name.keyring();
+        // A request that was repeated here has given the same id to another data key.
+        let is_another =
+            self.since.0 > 0 && ours.created_at > self.since && !shared.base.has_recorded(id.0);
         let (words, effect) = if shared.erasures.spent.get(id) == Some(Spent::Deleted) {
             (
                 "the returning site has deleted it, but home's custodians have recovered it. It stays",
+                Effect::Listed,
+            )
+        } else if is_another {
+            (
+                "the returning site has deleted its own under this id. Home has made this one in the split, and keeps it",
                 Effect::Listed,
             )
         } else {

@@ -85,7 +85,7 @@ impl Comparison<'_> {
             "DESTROYED at home, {state} in the returning site. That copy will be erased, with {more} version(s) that only it has. That site {used}"
         );
         let (name, id) = (key.info.name.as_str(), Some(key.info.id));
-        (state != KeyState::Destroyed).then(|| Difference::new(name, &words, id, Effect::Listed))
+        (state != KeyState::Destroyed).then(|| Difference::new(name, &words, id, Effect::Lost))
     }
 
     fn lacking_key(&self, theirs: &KeyStates) -> Option<Difference> {
@@ -163,6 +163,9 @@ impl Comparison<'_> {
                     let is_kept = self.is_signed && life.state == KeyState::DestroyScheduled;
                     let to = if is_kept { life.state } else { to };
                     format!("only the returning site has it. It comes back {to}")
+                }
+                Some(_) if key.recoveries(*part) > theirs.facts.past(*part).recoveries => {
+                    return None;
                 }
                 Some(ours) if self.base == BaseOf::Outdated && is_compromised(ours, *life) => {
                     "only the returning site knows that it is COMPROMISED. Home takes that"

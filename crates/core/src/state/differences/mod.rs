@@ -10,6 +10,16 @@ use crate::merge::{Basis, Difference, Effect};
 use crate::names::KeyringName;
 use crate::regions::{Source, States, StatesPage};
 
+/// The site whose page home compares.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Returning {
+    /// The other site of a pair.
+    Partner,
+    Region,
+    /// A region that has followed this site since the split began.
+    Again,
+}
+
 /// The site that gives the base of the three-way merge.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum BaseOf {
@@ -42,11 +52,19 @@ impl BaseOf {
     }
 }
 
+impl Comparison<'_> {
+    fn is_news(&self, difference: &Difference) -> bool {
+        !(difference.effect.is_made_once()
+            && self.state.shared.base.has_recorded(difference.digest))
+    }
+}
+
 impl State {
-    /// `is_of_pair` is false for a region. The caller has checked that the site may return the page's keyring.
-    pub(super) fn differences(&self, page: &StatesPage, is_of_pair: bool) -> Vec<Difference> {
+    /// The caller has checked that the site may return the page's keyring.
+    pub(super) fn differences(&self, page: &StatesPage, site: Returning) -> Vec<Difference> {
+        let is_of_pair = site == Returning::Partner;
         let split = self.shared.base.split_of(page.keyring.as_str());
-        let split = split.filter(|it| is_of_pair || it.is_open());
+        let split = split.filter(|_| site != Returning::Again);
         let ours = split.map_or(Basis::Unknown, |it| it.basis);
         let known = split.and_then(|it| it.keyrings.get(&page.keyring)).copied();
         // The other site of a pair can only have a copy of this site's own keys.
@@ -77,6 +95,7 @@ impl State {
         let found: Vec<_> = match &page.states {
             States::Keys(keys, data_keys) => {
                 let keys = keys.iter().flat_map(|key| it.key(key));
+                let keys = keys.filter(|difference| it.is_news(difference));
                 keys.chain(data_keys.iter().flat_map(|key| it.data_key(key)))
                     .collect()
             }

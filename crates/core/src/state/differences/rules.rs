@@ -1,11 +1,15 @@
 //! The differences in a range of rules.
 
 use super::{BaseOf, Comparison};
+use crate::access::{Access, RulesChange};
 use crate::keys::name_after_release;
 use crate::merge::{Difference, Effect, merge_rule, replaces};
+use crate::names::KeyName;
 use crate::regions::RuleRange;
 use crate::rules::{self, EVERY, Identity, Permission, Rule, Scope};
 use std::collections::BTreeSet;
+
+const NOT_GIVEN: &str = "only the returning site has it. Home does not get it";
 
 impl Comparison<'_> {
     /// In the reverse order, so that bindings go before their issuer.
@@ -40,16 +44,12 @@ impl Comparison<'_> {
         let has_administrator = access
             .rules_on(EVERY)
             .any(|it| is_in_charge(it) && stays(it));
-        // A region has an issuer with the audience that home only implies.
-        let theirs = range.rules.iter().filter(|(_, (has_it, _))| *has_it);
-        let theirs: BTreeSet<_> = theirs.filter_map(|(it, _)| issuer(it)).collect();
-        let in_both: BTreeSet<_> = access.rules_on(scope).filter_map(issuer).collect();
-        let in_both: BTreeSet<_> = in_both.intersection(&theirs).collect();
+        let in_both = issuers_in_both(access.rules_on(scope), range);
         let difference = |rule: &Rule| {
             let (base, here, there) = holders(rule);
             let is_edit = (base, here, there) == (Some(false), true, false)
                 && removed_by_both.iter().any(|it| replaces(rule, it));
-            let is_same = here == there || issuer(rule).is_some_and(|it| in_both.contains(&it));
+            let is_same = here == there || issuer(rule).is_some_and(|it| in_both.contains(it));
             if is_same || (base == Some(there) && !is_edit) {
                 return None;
             }
@@ -67,19 +67,65 @@ impl Comparison<'_> {
                 }
                 (false, true) => "only the returning site has it. Home gets it",
                 (true, false) => "the returning site has removed it. Home does the same",
-                (false, false) => "only the returning site has it. Home does not get it",
+                (false, false) => NOT_GIVEN,
                 (true, true) => "the returning site lacks it. Home keeps it",
             };
             let change = (merged != here).then(|| Effect::Rule(rule.clone().into(), merged));
             let effect = change.unwrap_or(Effect::Listed);
-            Some(Difference::new(
-                &format!("rule `{rule}`"),
-                words,
-                None,
-                effect,
-            ))
+            Some(Difference::of_rule(rule, words, effect))
         };
-        all.into_iter().rev().filter_map(difference).collect()
+        let is_new_enrolment = |it: &&Rule| {
+            matches!(it.effect, rules::Effect::Enrol(_))
+                && holders(it) == (Some(false), false, true)
+        };
+        let enrolments = all.iter().copied().filter(is_new_enrolment);
+        let enrolments = enrolments.filter(|_| self.is_signed).collect();
+        let found = all.into_iter().rev().filter_map(difference);
+        self.rehearse(found.filter(|it| self.is_news(it)).collect(), enrolments)
+    }
+
+    /// Tries the changes on a copy of the rules, so that no line promises what home would refuse. The returning site's new `enrolments`
+    /// come only if a change fails without them.
+    fn rehearse(&self, found: Vec<Difference>, mut enrolments: Vec<&Rule>) -> Vec<Difference> {
+        if !found.iter().any(|it| matches!(it.effect, Effect::Rule(..))) {
+            return found;
+        }
+        let state = self.state;
+        let make = |access: &mut Access, rule: &Rule, is_added| {
+            let change = RulesChange::of_merge(rule, is_added)?;
+            let check_name = |name: &KeyName| state.keys.check_name_in_rule(name);
+            access.rehearse(&state.shared, &state.custodians, &change, check_name)
+        };
+        let (mut access, mut checked, mut taken) = (state.access.clone(), Vec::new(), Vec::new());
+        for difference in found {
+            let Effect::Rule(rule, is_added) = &difference.effect else {
+                checked.push(difference);
+                continue;
+            };
+            let Err(refusal) = make(&mut access, rule, *is_added) else {
+                checked.push(difference);
+                continue;
+            };
+            let enrolled = (!enrolments.is_empty()).then(|| {
+                let mut access = access.clone();
+                (enrolments.iter()).try_for_each(|it| make(&mut access, it, true))?;
+                make(&mut access, rule, *is_added).map(|()| access)
+            });
+            if let Some(Ok(enrolled)) = enrolled {
+                (access, taken) = (enrolled, std::mem::take(&mut enrolments));
+                checked.extend(taken.iter().map(|it| {
+                    let words = "only the returning site has it. Home gets it, because a `require` rule needs it";
+                    Difference::of_rule(it, words, Effect::Rule(Box::new((*it).clone()), true))
+                }));
+                checked.push(difference);
+            } else {
+                checked.push(Difference::of_refused_rule(rule, *is_added, &refusal));
+            }
+        }
+        let left_out = |rule: &&Rule| Difference::of_rule(rule, NOT_GIVEN, Effect::Listed);
+        let outdated: Vec<_> = taken.iter().map(left_out).collect();
+        checked.retain(|it| !outdated.contains(it));
+        checked
     }
 
     fn names_alias(&self, rule: &Rule) -> bool {
@@ -92,13 +138,10 @@ impl Comparison<'_> {
         let Scope::Key(name) = &rule.scope else {
             return None;
         };
-        let (subject, start) = (
-            format!("rule `{rule}`"),
-            "only the returning site has it, and the name is an alias at home",
-        );
+        let start = "only the returning site has it, and the name is an alias at home";
         let Some(id) = range.keys.get(name) else {
             let words = format!("{start}. Home does not get it");
-            return Some(Difference::new(&subject, &words, None, Effect::Listed));
+            return Some(Difference::of_rule(rule, &words, Effect::Listed));
         };
         let known = self.state.keys.by_id(*id);
         let name = known.map_or_else(
@@ -111,7 +154,7 @@ impl Comparison<'_> {
             ..rule.clone()
         };
         let is_new = !self.state.access.contains(&moved);
-        is_new.then(|| Difference::new(&subject, &words, None, Effect::Rule(moved.into(), true)))
+        is_new.then(|| Difference::of_rule(rule, &words, Effect::Rule(moved.into(), true)))
     }
 }
 
@@ -121,6 +164,18 @@ fn is_in_charge(rule: &Rule) -> bool {
         && rule.scope == Scope::All
         && rule.when.is_empty()
         && rule.acts.contains(Permission::ManageAccess)
+}
+
+/// A region has an issuer with the audience that home only implies.
+fn issuers_in_both<'a>(
+    ours: impl Iterator<Item = &'a Rule>,
+    range: &RuleRange,
+) -> BTreeSet<&'a str> {
+    let theirs = range.rules.iter().filter(|(_, (has_it, _))| *has_it);
+    let theirs: BTreeSet<_> = theirs.filter_map(|(it, _)| issuer(it)).collect();
+    ours.filter_map(issuer)
+        .filter(|it| theirs.contains(it))
+        .collect()
 }
 
 fn issuer(rule: &Rule) -> Option<&str> {

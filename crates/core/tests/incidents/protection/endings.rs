@@ -229,7 +229,12 @@ fn a_large_recovery_outlasts_the_date() {
         cluster.must("eve", destroy_by_force(&name, None));
     }
     assert!(cluster.state.endings().iter().all(Ending::is_erasure));
-    assert_eq!(cluster.state.endings().newest().len(), 0);
+    assert_eq!(cluster.state.endings().newest().map(|it| it.len()), [0, 0]);
+    let by_time = Selection {
+        since: Some(TimeMs(start)),
+        ..Selection::default()
+    };
+    assert_eq!(cluster.state.recoverable(&by_time).count(), 0);
     cluster.time = start + WEEK - 1;
     cluster.custodians_decide(Decision::Recover(Selection::default()));
     cluster.check_rows();

@@ -16,7 +16,7 @@ use conclave_core::{
     Target, TimeMs,
 };
 use conclave_proto::v1::{self as wire, ReadConsistency};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 impl NodeContext {
     pub(super) async fn get_protection(
@@ -37,8 +37,7 @@ impl NodeContext {
             wire::ProtectionStatus {
                 period_ms: periods.cluster_ms,
                 keyring_periods_ms: keyrings.map(|(name, ms)| (name.to_string(), *ms)).collect(),
-                endings: endings
-                    .newest()
+                endings: (endings.newest().into_iter().flatten())
                     .take(ENDINGS_LISTED_MAX)
                     .map(|it| ending(state, it))
                     .collect(),
@@ -193,13 +192,13 @@ fn request(state: &State, (id, request): (Revision, &CustodianRequest)) -> wire:
         ..wire::CustodianRequest::default()
     };
     if let Decision::Recover(selection) = &request.decision {
-        let mut all = state.recoverable(selection);
-        shown.endings = all
-            .by_ref()
-            .take(ENDINGS_PER_REQUEST_MAX)
-            .map(|it| ending(state, it))
-            .collect();
-        shown.ending_count = (shown.endings.len() + all.count()) as u64;
+        // The first of each kind comes first, so that many endings of one kind hide no other.
+        let mut kinds = BTreeSet::new();
+        let (firsts, rest): (Vec<_>, Vec<_>) = (state.recoverable(selection))
+            .partition(|it| kinds.insert((it.id.kind, it.is_erasure())));
+        shown.ending_count = (firsts.len() + rest.len()) as u64;
+        let listed = firsts.into_iter().chain(rest).take(ENDINGS_PER_REQUEST_MAX);
+        shown.endings = listed.map(|it| ending(state, it)).collect();
     }
     shown
 }

@@ -19,17 +19,18 @@ impl NodeContext {
         let groups = largest_groups(state);
         let (erasures, others): (Vec<_>, Vec<_>) =
             groups.into_iter().partition(|(group, ..)| group.is_erasure);
-        let (newest, named) = (
-            state.endings().newest(),
-            if shows_names { ENDINGS_NAMED_MAX } else { 0 },
-        );
+        let named = if shows_names { ENDINGS_NAMED_MAX } else { 0 };
+        let (mut warnings, mut is_cut) = (Vec::new(), false);
+        for mut newest in state.endings().newest() {
+            warnings.extend(newest.by_ref().take(named).map(sentence));
+            let (count, next) = (newest.len(), newest.next());
+            warnings.extend(next.filter(|_| shows_names).map(|it| further(count, it)));
+            is_cut |= count > 0;
+        }
         // The sums show a large ending that many small ones have pushed out of the newest.
-        let sums = if newest.len() > named {
-            sums(&others, shows_names)
-        } else {
-            Vec::new()
-        };
-        let mut warnings: Vec<_> = newest.take(named).map(sentence).chain(sums).collect();
+        if is_cut {
+            warnings.extend(sums(&others, shows_names));
+        }
         let open = state
             .custodian_requests(now)
             .rev()
@@ -49,7 +50,7 @@ impl NodeContext {
         }
         status.protection_period_ms = state.periods().cluster_ms;
         status.ending_warnings = warnings;
-        status.erasure_warnings = self::sums(&erasures, shows_names);
+        status.erasure_warnings = sums(&erasures, shows_names);
         status.destruction_notes = unprotected(state, shows_names);
     }
 }
@@ -74,6 +75,14 @@ fn sentence(ending: &Ending) -> String {
     let (act, record) = (act(ending.id.kind), ending.record);
     format!(
         "{by} has asked for the {act} of {what} (audit record {record}), which is final at {final_at}: {REMEDY}"
+    )
+}
+
+/// With the number of the record, each further ending makes a new warning, which gets a notice.
+fn further(count: usize, newest: &Ending) -> String {
+    format!(
+        "{count} further ending(s) have no line here, up to audit record {}: see `conclave custody protect`",
+        newest.record
     )
 }
 
@@ -155,7 +164,10 @@ fn act(kind: EndingKind) -> &'static str {
 }
 
 fn who(by: Option<&PrincipalName>) -> &str {
-    by.map_or("a policy or an earlier request", PrincipalName::as_str)
+    by.map_or(
+        "a policy, another site or an earlier request",
+        PrincipalName::as_str,
+    )
 }
 
 fn part(key: &KeyName, version: Option<VersionNumber>) -> String {

@@ -105,7 +105,7 @@ async fn hand_all_back(other: &World, heir: &World) {
 }
 
 /// The same number gives the same id.
-async fn register_with_life(world: &World, number: u8) -> Vec<u8> {
+pub(super) async fn register_with_life(world: &World, number: u8) -> Vec<u8> {
     let request = wire::GenerateDataKeyRequest {
         request_id: vec![number; 16],
         key: KEY.to_owned(),

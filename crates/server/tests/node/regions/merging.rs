@@ -1,10 +1,11 @@
 //! Both sites change keys during a split, and the custodians merge them. Nobody proposes a pair.
 
 use super::fence::{await_fence, decide_to_take_over};
-use super::sites::{check_rows, paired_sites};
+use super::hand_back::register_with_life;
+use super::sites::{check_rows, paired_sites, paired_sites_and_region};
 use super::splits::{
     OTHER, assert_lists, await_destruction, come_back, create, destroy, lose_home, lose_standby,
-    merge, state_of,
+    merge, rejoin, state_of,
 };
 use super::{KEY, home_and_region};
 use crate::data_keys::{delete, get, open, policy, register};
@@ -241,6 +242,54 @@ async fn the_custodians_end_the_wait_and_the_old_home_can_still_return() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_region_brings_its_revocations_after_the_old_home_is_given_up() {
+    let (mut main, mut eu, us) = paired_sites_and_region().await;
+    lose_standby(&main, &mut eu).await;
+    main.step(KEY, Step::Disable).await.unwrap();
+    lose_home(&mut main, &mut eu).await;
+    for custodian in 0..2 {
+        give_up(&eu, custodian).await;
+    }
+
+    rejoin(&eu, "us", &us).await;
+    assert_eq!(state_of(&eu, KEY).await, KeyState::Disabled);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_that_two_sites_bring_is_made_once() {
+    let (mut main, mut eu, us) = paired_sites_and_region().await;
+    label(&main, "stage", "frozen").await;
+    lose_standby(&main, &mut eu).await;
+    label(&main, "stage", "open").await;
+    main.step(KEY, Step::Disable).await.unwrap();
+    lose_home(&mut main, &mut eu).await;
+    rejoin(&eu, "us", &us).await;
+    assert_eq!(eu.key(KEY).await.labels, pairs(&[("stage", "open")]));
+    label(&eu, "stage", "frozen").await;
+    eu.step(KEY, Step::Enable).await.unwrap();
+    label(&eu, "team", "a").await;
+
+    come_back(&mut main, &eu).await;
+    let key = eu.key(KEY).await;
+    assert_eq!(key.labels, pairs(&[("stage", "frozen"), ("team", "a")]));
+    assert_eq!(key.state(), KeyState::Active);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deletion_spares_another_data_key_with_the_same_id() {
+    let (mut main, mut eu) = paired_sites().await;
+    lose_standby(&main, &mut eu).await;
+    let id = register_with_life(&main, 1).await;
+    delete(&main, "admin", &id).await.unwrap();
+    lose_home(&mut main, &mut eu).await;
+    eu.clock.advance_ms(1_000);
+    assert_eq!(register_with_life(&eu, 1).await, id);
+
+    assert_lists(&come_back(&mut main, &eu).await, "data key", "keeps it");
+    get(&eu, &id).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_takeover_is_heard_after_new_secrets() {
     let (mut main, mut eu) = paired_sites().await;
     lose_standby(&main, &mut eu).await;
@@ -333,6 +382,7 @@ async fn a_difference_of_many_pages_is_merged_whole_and_shown_in_part() {
     const MANY: usize = 600;
     let name = |number: usize| format!("demo/{number:0>60}/{number:0>60}");
     let (mut main, mut eu) = paired_sites().await;
+    create(&main, OTHER).await;
     lose_standby(&main, &mut eu).await;
     for number in 0..MANY {
         create(&main, &name(number)).await;
@@ -341,16 +391,18 @@ async fn a_difference_of_many_pages_is_merged_whole_and_shown_in_part() {
     }
     main.step(KEY, Step::Disable).await.unwrap();
     lose_home(&mut main, &mut eu).await;
+    destroy(&eu, OTHER).await;
 
     let shown = come_back(&mut main, &eu).await;
     assert!(shown.len() < MANY);
+    assert_lists(&shown[..1], "demo/other:", "That copy will be erased");
     assert_lists(&shown, "demo/first:", "will be DISABLED");
     let (keys, rules) = eu.with_state(|it| {
         let rules = it.access().rules();
         let denials = rules.filter(|it| it.to_string().starts_with("deny user-"));
         (it.keys().count(), denials.count())
     });
-    assert_eq!((keys, rules), (MANY + 1, MANY));
+    assert_eq!((keys, rules), (MANY + 2, MANY));
 }
 
 #[tokio::test(start_paused = true)]

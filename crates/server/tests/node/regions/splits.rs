@@ -50,6 +50,12 @@ pub(super) async fn come_back(main: &mut World, eu: &World) -> Vec<String> {
     merge(eu, main).await
 }
 
+/// Links a region of the lost home, which has nothing that needs its custodians.
+pub(super) async fn rejoin(home: &World, name: &str, region: &World) {
+    region.outwait_leases().await;
+    home.link(name, region).await;
+}
+
 #[track_caller]
 pub(super) fn assert_lists(shown: &[String], start: &str, words: &str) {
     let is_it = |line: &String| line.starts_with(start) && line.contains(words);

@@ -62,6 +62,8 @@ struct Split<'a> {
     has_new_keys: bool,
     /// The site whose pair has ended, because it has replaced its secrets before it knew of this split.
     unpaired: Option<usize>,
+    /// The site that was home before this split, if it is restored.
+    restored_home: Option<usize>,
 }
 
 pub(super) async fn run(world: &World, has_hsm_keys: bool) {
@@ -73,6 +75,7 @@ pub(super) async fn run(world: &World, has_hsm_keys: bool) {
         backup: Vec::new(),
         has_new_keys: false,
         unpaired: None,
+        restored_home: None,
     };
     if let Err(violation) = Box::pin(split.run()).await {
         pair::trace_status(world).await;
@@ -113,7 +116,7 @@ impl Split<'_> {
         self.work(&[home], 25..=45).await?;
         let base = self.common_picture().await?;
         self.record.agree(base);
-        self.unpaired = None;
+        (self.unpaired, self.restored_home) = (None, None);
         let beginning = match self.rng.random_range(0..10) {
             0 => Beginning::SwitchoverBreaksOff,
             1 => Beginning::BothTakeOver,
@@ -137,6 +140,9 @@ impl Split<'_> {
             }
         }
         Box::pin(self.merge(newer)).await?;
+        if self.restored_home == Some(other(newer)) {
+            check_wait(world, newer).await?;
+        }
         within("linking the other region", Box::pin(relink(world, newer))).await?;
         for (place, site) in world.sites.iter().enumerate() {
             if fence::serves(world, place, STEADY).await {
@@ -198,6 +204,9 @@ impl Split<'_> {
                 Box::pin(self.restore_home(site)).await?;
             }
             Some(Mishap::RestoreBeforeTakeover) | None => {}
+        }
+        if let Some(Mishap::RestoreOld(site) | Mishap::RestoreRecent(site)) = mishap {
+            self.restored_home = (site == home).then_some(site);
         }
         if has_rivalries || self.rng.random() {
             self.leap(sites).await?;
@@ -322,6 +331,16 @@ async fn suspend(world: &World, site: usize) {
         ..Default::default()
     };
     until_done(world, || admin.update_key(request.clone())).await;
+}
+
+/// A restored site lacks what only the other region may have. So its return does not end the split.
+async fn check_wait(world: &World, home: usize) -> Result<(), Violation> {
+    if Cluster::of(world, home).links(world).await.split.is_none() {
+        let detail = "the split has ended without the other region".to_owned();
+        return Err(broken("merges_keep_to_their_table", "P10", detail));
+    }
+    world.count("wait for the region of a restored home");
+    Ok(())
 }
 
 /// A home that has taken its keyrings back still has the other region, unless it was restored.
