@@ -51,6 +51,7 @@ workloads! {
     // Add a new workload here. It gets a stream of its own and a third of the seeds. The other seeds replay as before.
     optional: [
         protection,
+        races,
         #[cfg(test)] random_bytes,
     ]
 }
