@@ -7,6 +7,7 @@ from datetime import datetime, timezone
 from decimal import Decimal
 from functools import partial
 from typing import Any
+from unittest.mock import patch
 
 from alembic.migration import MigrationContext
 from alembic.operations import Operations
@@ -214,7 +215,7 @@ class OtherClasses(DetourCase):
 class Autocommit(DetourCase):
     def drivers(self) -> list[dict[str, Any]]:
         # Python 3.12 has the argument `autocommit=True` for this.
-        return [{"isolation_level": None}, {"factory": type("Connection", (sqlite3.Connection,), {"autocommit": True})}]
+        return [{"factory": type("Connection", (sqlite3.Connection,), {"autocommit": True})}]
 
     def test_a_driver_that_commits_each_statement_is_refused(self) -> None:
         async def change(arguments: dict[str, Any]) -> None:
@@ -235,6 +236,30 @@ class Autocommit(DetourCase):
             self.assertRaisesRegex(ColumnError, "AUTOCOMMIT", self.change, User, 1, email="eve")
             self.assertRaisesRegex(ColumnError, "AUTOCOMMIT", asyncio.run, change({"connect_args": driver}))
             self.assertEqual(self.emails(User), ["ann"])
+
+
+class WithoutBegin(DetourCase):
+    """With `isolation_level=None`, sqlite3 commits each statement, and programs rely on that."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.User = self.user()
+        self.store(self.User(id=1, email="ann"))
+        self.world.engine = create_engine(self.world.engine.url, connect_args={"isolation_level": None})
+        self.addCleanup(self.world.engine.dispose)
+
+    def test_writes_last_without_a_commit(self) -> None:
+        with self.world.session() as session:
+            session.get(self.User, 1).email = "eve"
+            session.flush()
+            session.execute(insert(self.User), [{"email": "bob"}])
+        self.assertEqual(self.emails(self.User), ["eve", "bob"])
+
+    def test_a_failed_call_leaves_the_rows_as_they_were(self) -> None:
+        with patch("conclave.sqlalchemy._cells.encrypt", side_effect=TimeoutError):
+            self.assertRaises(TimeoutError, self.change, self.User, 1, email="eve")
+            self.assertRaises(TimeoutError, self.execute, insert(self.User), [{"email": "bob"}])
+        self.assertEqual(self.emails(self.User), ["ann"])
 
 
 class Migrations(DetourCase):

@@ -101,6 +101,8 @@ def after_flush(session: Session, _: object) -> None:
         _added.refresh(write.values, state, write.stored)
     for (source, field), states in _scoped.pop(session, {}).items():
         _scopes.check(session, source, field, [_identity(state) for state in states])
+    for source in {write.source for write in writes.values()}:
+        source.commit()
 
 
 def _identity(state: State) -> Identity:
@@ -115,6 +117,7 @@ def _note_scopes(model: Model, source: Source, state: State) -> None:
 
 def _hold(state: State, write: Write) -> None:
     placeholders = write.prepare(state.identity)
+    write.source.begin()
     _flushes.setdefault(write.session, {})[state] = write
     # After `del`, an attribute is missing, and the ORM's UPDATE needs it.
     state.dict.update(placeholders)

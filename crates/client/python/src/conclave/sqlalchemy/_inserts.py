@@ -49,9 +49,11 @@ def execute(state: ORMExecuteState) -> Result[Any]:
         session._autoflush()
     # As in a flush: after an error, the session can only roll back, and so no placeholder is committed.
     with session._autobegin_t()._begin():
+        source.begin()
         for write, identity in zip(writes, _insert(state, model, rows, writes), strict=True):
             write.identity = identity
         _writes.finish(session, [write for write in writes if any(it is not None for it in write.values.values())])
+        source.commit()
     return _returning(state, model, source, writes) if statement._returning else null_result()
 
 

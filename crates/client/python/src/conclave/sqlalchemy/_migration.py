@@ -132,6 +132,7 @@ class _Table:
         try:
             with self._session.begin():
                 source, identity = self._source(), self._model.identity
+                source.begin()
                 now = self._model.rows(source, same_range.order_by(*self._key), lock=True)
                 same = {key for key, row in now.items() if key in page and has(row, page[key])}
                 changes = [(row, new) for row, new in changes if identity(row) in same]

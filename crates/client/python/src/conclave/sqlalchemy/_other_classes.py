@@ -83,8 +83,10 @@ def before_update(mapper: Mapper[Any], connection: Connection, state: State) -> 
         return
     source, identity = Source.of(connection), state.identity or ()
     found = [link for link in found if applies(source, link)]
-    if source.is_autocommit() and any(_has_value(source, mapper, identity, link) for link in found):
-        source.require_transaction()
+    # Without a transaction, a refusal after the UPDATE would come too late.
+    for link in found if source.is_autocommit() or source.lacks_begin() else ():
+        if (_has_changed(state, link) or changes_by_itself(link.column)) and _has_value(source, mapper, identity, link):
+            raise refusal(mapper, link)
     _before[state] = _read(source, mapper, identity, found)
 
 

@@ -72,9 +72,11 @@ def checking(state: ORMExecuteState, statement: Any, source: Source, fields: Ite
     changed = {field: _watch(state, statement, source, field) for field in doubtful}
     # As in a flush: after an error, the session can only roll back.
     with session._autobegin_t()._begin():
+        source.begin()
         yield
         for field, identities in changed.items():
             check(session, source, field, identities())
+        source.commit()
 
 
 def before_commit(session: Session) -> None:

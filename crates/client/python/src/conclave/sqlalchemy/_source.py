@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from typing import Any
+from weakref import WeakSet
 
 from sqlalchemy import Connection, CursorResult, Executable, Table, text
 from sqlalchemy.exc import DBAPIError
@@ -20,6 +21,9 @@ BINARY_COLUMN = {
     "sqlite": "SELECT 1 FROM pragma_table_info(:table, coalesce(:schema, 'main')) "
     "WHERE name = :name AND upper(type) IN ('BLOB', 'BYTEA')",
 }
+
+_begun: WeakSet[Any] = WeakSet()
+"""SQLAlchemy's transactions in which we have sent BEGIN."""
 
 
 @dataclass(frozen=True)
@@ -85,21 +89,36 @@ class Source:
         pooled = self.connection.connection
         if self.connection._is_autocommit_isolation() or getattr(pooled.dbapi_connection, "autocommit", None) is True:
             return True
-        if self.connection.dialect.name != "sqlite":
-            return False
-        # aiosqlite wraps the connection of sqlite3, and does not pass on `autocommit`.
-        driver: Any = getattr(pooled.driver_connection, "_conn", pooled.driver_connection)
-        if getattr(driver, "autocommit", None) is True:
-            return True
-        # Without an isolation level, sqlite3 begins no transaction. But a listener may have sent BEGIN.
-        return getattr(driver, "isolation_level", "") is None and not driver.in_transaction
+        return getattr(self._sqlite(), "autocommit", None) is True
 
     def require_transaction(self) -> None:
         if self.is_autocommit():
             raise ColumnError(
                 "writing encrypted columns takes several statements: use a connection without AUTOCOMMIT, and "
-                "without the driver's `autocommit=True`. With sqlite3's `isolation_level=None`, send BEGIN first"
+                "without the driver's `autocommit=True`"
             )
+
+    def lacks_begin(self) -> bool:
+        """Without an isolation level, sqlite3 begins no transaction. But a listener may have sent BEGIN."""
+        driver = self._sqlite()
+        return getattr(driver, "isolation_level", "") is None and not driver.in_transaction
+
+    def begin(self) -> None:
+        """Stands in for sqlite3's BEGIN. Call it only where an error makes the session roll back."""
+        if self.lacks_begin():
+            self.connection.exec_driver_sql("BEGIN")
+            _begun.add(self.connection.get_transaction())
+
+    def commit(self) -> None:
+        """Ends what `begin` has begun, because the program may never commit."""
+        if (transaction := self.connection.get_transaction()) in _begun:
+            _begun.discard(transaction)
+            self.connection.exec_driver_sql("COMMIT")
+
+    def _sqlite(self) -> Any:
+        """aiosqlite wraps the connection of sqlite3, and does not pass on `autocommit`."""
+        driver = self.connection.connection.driver_connection
+        return getattr(driver, "_conn", driver) if self.connection.dialect.name == "sqlite" else None
 
 
 def is_denied(error: DBAPIError) -> bool:
