@@ -104,6 +104,22 @@ def manifests() -> Seeds:
     yield b'[keys."a/b"]\nprotection = "hsm"\nexportable = false\nrotate_every = "never"\nlabels = { a = "b" }\n[aliases]\n"a/c" = "a/b"'
 
 
+def connect() -> Seeds:
+    protos = text_of("proto/conclave/v1/*.proto")
+    messages = dict(re.findall(r"(?ms)^message (\w+) \{(\}|.*?^\})", protos))
+    samples = {"string": "a/b", "bytes": "AQI=", "bool": True, "Timestamp": "2030-01-31T12:00:00Z", "Duration": "1.5s"}
+
+    def sample(kind: str, depth: int) -> object:
+        if kind not in messages:
+            return {"a": "b"} if kind.startswith("map<") else samples.get(kind.rpartition(".")[2], 1)
+        fields = re.findall(r"(?m)^ +(repeated |optional )?(map<.*>|[\w.]+) (\w+) = ", messages[kind]) if depth else []
+        return {name: [sample(of, depth - 1)] if label == "repeated " else sample(of, depth - 1) for label, of, name in fields}
+
+    for service, calls in re.findall(r"(?ms)^service (\w+) \{(.*?)^\}", protos):
+        for method, request in re.findall(r"rpc (\w+)\((\w+)\)", calls):
+            yield parts(f"{service}/{method}".encode(), json.dumps(sample(request, 3)).encode())
+
+
 def sigv4() -> Seeds:
     for vector in json.loads(text_of("crates/doors/aws/src/tests/vectors.json")).values():
         head = "\n".join([f"POST {vector['uri']}", *vector["headers"]])
@@ -248,6 +264,7 @@ TARGETS: dict[Callable[[], Seeds], list[str]] = {
     manifests: ["manifest/src/parse", "types/src/algorithm", "core/src/rules/*"],
     sigv4: ["doors/aws/src/signature"],
     doors: ["doors/a*/src/**/*", "doors/vault/src/*", "doors/kit/src/**/*"],
+    connect: ["doors/json/src/*"],
     messages: [],
     shares: ["crypto/src/share_file"],
     backups: ["record/src/**/*", "core/src/rows"],

@@ -5,6 +5,7 @@
 #![expect(clippy::unwrap_used, reason = "a panic is a finding")]
 
 mod backups;
+mod connect;
 mod doors;
 mod files;
 mod input;
@@ -26,6 +27,7 @@ static TARGET: LazyLock<fn(&[u8])> =
     LazyLock::new(
         || match std::env::var("FUZZ_TARGET").unwrap_or_default().as_str() {
             "backups" => backups::run,
+            "connect" => connect::run,
             "doors" => doors::run,
             "files" => files::run,
             "journal" => journal::run,
