@@ -10,7 +10,7 @@ from sqlalchemy.orm import Session, mapped_column
 from test_columns_changes import ChangeCase, Level
 from test_columns_outcomes import OnPostgres
 
-from conclave import errors
+from conclave import errors, person_key
 from conclave.sqlalchemy import Binding, ColumnError, encrypt_column
 
 
@@ -138,6 +138,63 @@ class Moves(MoveCase):
         Rank = Enum("Rank", "LOW HIGH")
         User = self.user(type=Rank)
         self.assertEqual(self.emails(User, User.email == Rank.LOW), [Rank.LOW])
+
+
+class Erasures(MoveCase):
+    def setUp(self) -> None:
+        super().setUp()
+        self.fill(person="id")
+        self.erase(104)
+
+    def renamed(self, **options: Any) -> Any:
+        return self.user(person="id", bound_to=("accounts", "email"), **options)
+
+    def outcome(self, model: Any) -> tuple[int, int, bool]:
+        done = encrypt_column(self.world.session(), model.email, page_rows=3)
+        return done.written, done.waiting, done.recorded
+
+    def cancel(self) -> None:
+        for step in (self.admin.cancel_key_destruction, self.admin.enable_key):
+            step(person_key(self.data, 104))
+
+    def test_a_move_stays_open_while_an_erasure_can_be_cancelled(self) -> None:
+        Both, New = self.renamed(previous=Binding(table="users")), self.renamed()
+        for model, written in (Both, 8), (Both, 0), (New, 0):
+            with self.assertLogs("conclave", "WARNING") as logs:
+                self.assertEqual(self.outcome(model), (written, 1, False))
+            self.assertIn("keep `previous`", logs.output[0])
+        self.cancel()
+        self.assertEqual((self.outcome(Both), self.emails(New, New.email == "e")), ((1, 0, True), ["e"]))
+        self.erase(105)
+        self.assertEqual(self.outcome(Both), (1, 0, True))
+
+    def test_a_model_without_previous_does_not_miss_the_restored_row(self) -> None:
+        New = self.renamed()
+        with self.assertLogs("conclave", "WARNING"):
+            self.move(self.renamed(previous=Binding(table="users")))
+            self.assertEqual(self.emails(New, New.email == "e"), [])
+        self.cancel()
+        self.assertRaisesRegex(ColumnError, "has not ended", self.emails, New, New.email == "e")
+
+    def test_a_destroyed_key_holds_up_no_move(self) -> None:
+        decrypt_many = self.admin.decrypt_many
+
+        def after_the_wait(items: Any) -> Any:
+            results = decrypt_many(items)
+            for result in results:
+                if isinstance(result, errors.KeyErased):
+                    result.state = "DESTROYED"
+            return results
+
+        with mock.patch.object(self.admin, "decrypt_many", after_the_wait):
+            self.assertEqual(self.outcome(self.renamed(previous=Binding(table="users"))), (8, 0, True))
+
+    def test_a_new_index_key_does_not_wait_for_an_erasure(self) -> None:
+        self.assertEqual(self.outcome(self.user(person="id", **self.other_index())), (8, 0, True))
+
+
+class ErasuresOnPostgres(Erasures, OnPostgres):
+    pass
 
 
 class DeploysOnPostgres(Deploys, OnPostgres):

@@ -300,6 +300,10 @@ def _check_complete(
         opened = _cells.try_to_decrypt(session, cells)
         for cell, value in zip(cells, opened.values, strict=True):
             _check_needs_no_entry(cell, value)
+        if any(isinstance(value, _cells.MISMATCHES) for value in opened.values):
+            # The row may not be damaged, but restored after a move has left it out.
+            for record in (it for it in finding.records if "previous" in it):
+                _check_record(session, source, field, record, can_read=True)
         finding.destroyed.update(_version(cells[at]) for at in opened.destroyed)
         if len(versions) < size:
             finding.erased_rows = len(versions)

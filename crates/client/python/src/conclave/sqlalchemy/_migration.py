@@ -36,6 +36,8 @@ class Progress:
     """The written rows whose value was removed, because their person is erased and it was not under their key."""
     recorded: bool = dataclass_field(default=False, compare=False)
     """At the end: whether the table records the model's binding. That takes a run over all rows, by its owner."""
+    waiting: int = 0
+    """The erased rows that may still need `previous`, because their erasure can be cancelled. The move stays open."""
 
 
 def encrypt_column(
@@ -53,7 +55,8 @@ def encrypt_column(
     the index entries of erased values. If the attribute `replaces` a plain column, it moves the values out of that
     column. It removes the values of erased people that are still plain, or under an earlier key. At the end, it
     records the binding, if the session's role owns the table, and no row can be hidden from it.
-    If the binding changes, it records that first, and moves nothing if the role may not do so.
+    If the binding changes, it records that first, and moves nothing if the role may not do so. It cannot move an
+    erased value, so that move does not end while the erasure can be cancelled.
     With an `AsyncSession`, call `await session.run_sync(encrypt_column, attribute)`.
 
     Args:
@@ -85,10 +88,11 @@ def encrypt_column(
             written=done.written + len(written),
             last=next(reversed(page)),
             cleared=done.cleared + sum(_is_removed(new.get(field.attribute, True)) for _, new in written),
+            waiting=done.waiting + table.waiting(),
         )
         if progress:
             progress(done)
-    return replace(done, recorded=after is None and table.record())
+    return replace(done, recorded=after is None and table.record(done))
 
 
 class _Table:
@@ -99,6 +103,8 @@ class _Table:
         self._schema = ""
         self._lookups: dict[Identity, Lookup] = {}
         """Of the page's new values."""
+        self._restorable: set[Identity] = set()
+        """The page's erased rows whose erasure can be cancelled."""
         self._form = _binding.Form(self._field, [])
 
     def begin(self) -> None:
@@ -124,7 +130,7 @@ class _Table:
 
     def rewrite(self, after: Identity | None, page: dict[Identity, Row]) -> Changes:
         """Calls the cluster without locks. Only rows that somebody has changed meanwhile are done again under locks."""
-        self._lookups = {}
+        self._lookups, self._restorable = {}, set()
         changes = self._changes(page.values())
         if not changes:
             return []
@@ -155,10 +161,15 @@ class _Table:
             "same value. Then run encrypt_column again"
         )
 
-    def record(self) -> bool:
+    def waiting(self) -> int:
+        """Of the last page. An erased key does not tell which binding a value has, so each such value counts."""
+        moves = (_record.differences(it.get("previous", {}), self._field, self._schema) for it in self._form.records)
+        return len(self._restorable) if any(changed.keys() - {"search", "type"} for changed in moves) else 0
+
+    def record(self, done: Progress) -> bool:
         with self._session.begin():
             source = self._source()
-            if reason := self._why_partial(source):
+            if reason := self._why_partial(source, done):
                 logging.getLogger("conclave").warning(
                     "encrypt_column may have left out rows of %s, so keep their keys and plain column: %s",
                     self._field,
@@ -168,12 +179,17 @@ class _Table:
             _binding.check_still_holds(source, self._form)
             return _record.write(source, self._field)
 
-    def _why_partial(self, source: Source) -> str | None:
+    def _why_partial(self, source: Source, done: Progress) -> str | None:
         owner = self._field.mapper
         if self._model.mapper.persist_selectable is not owner.persist_selectable:
             return f"it has visited a subclass. Give it the attribute of {owner.class_.__name__}"
         if source.may_hide_rows(self._field.sql_column.table):
             return "row-level security applies. Run it as a role that sees all rows"
+        if done.waiting:
+            return (
+                f"the erasure of {done.waiting} rows can still be cancelled, so keep `previous` and the columns that "
+                "it names. Run it again when their keys are destroyed, or first set these values to None"
+            )
         return None
 
     def _duplicate(self, changes: Changes) -> str | None:
@@ -200,6 +216,11 @@ class _Table:
         opened = _cells.try_to_decrypt(self._session, cells, any_key=self._any_key)
         values = list(zip(cells, _cells.checked(cells, opened.values), strict=True))
         readable = {at: (cell, value) for at, (cell, value) in enumerate(values) if value is not ERASED}
+        self._restorable.update(
+            self._model.identity(cell.row)
+            for at, cell in enumerate(cells)
+            if at not in readable and at not in opened.destroyed and not _is_removed(cell.row[field.attribute])
+        )
         for cell, value in readable.values():
             self._check_is_kept(cell, value)
         writes = [(cell, value, field) for cell, value in readable.values()]
@@ -209,6 +230,7 @@ class _Table:
             is_plain = field.plain and cell.row[field.plain] is not None
             if value is not None and new[field.attribute] is None and not is_plain:
                 if not (self._any_key or (at in opened.earlier and _cells.leaves_key(cell))):
+                    self._restorable.add(self._model.identity(cell.row))
                     continue  # The value's own key was erased a moment ago.
                 new[field.attribute] = Ciphertext(_format.ERASED_MARK)
             if at in opened.earlier or any(_differs(cell.row[name], new[name]) for name in new):
