@@ -13,7 +13,7 @@ from sqlalchemy import create_engine, event, select
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
 
 from conclave import Client, errors, person_key
-from conclave.sqlalchemy import ERASED, ColumnError, Progress, encrypt_column, encrypted
+from conclave.sqlalchemy import ERASED, ColumnError, Progress, _open_writes, encrypt_column, encrypted
 
 ROWS = 25
 
@@ -168,6 +168,25 @@ class Again(ColumnCase):
         self.assertEqual(encrypt_column(self.session, Customer.email, any_key=True).written, 1)
         self.assertEqual(self.session.get_one(Customer, 1).email, "ann@example.com")
 
+    def write_before_a_rotation(self) -> Session:
+        writer = self.enterContext(self.sessions())
+        writer.add(self.customer("ann"))
+        writer.flush()
+        self.admin.rotate_key(self.key_of("ann"))
+        return writer
+
+    def test_a_write_that_stays_open_is_reported(self) -> None:
+        writer = self.write_before_a_rotation()
+        engine = create_engine(self.url, connect_args={"timeout": 0} if self.engine.name == "sqlite" else {})
+        self.addCleanup(engine.dispose)
+        with self.sessions(bind=engine) as session, mock.patch.object(_open_writes, "PAUSES_MAX", 0):
+            with self.assertLogs("conclave", "WARNING"):
+                done = encrypt_column(session, Customer.email)
+            self.assertEqual((done.written, done.open_writes, done.recorded), (0, 1, False))
+            writer.commit()
+            done = encrypt_column(session, Customer.email)
+            self.assertEqual((done.written, done.open_writes, done.recorded), (1, 0, True))
+
     def test_wrong_arguments_are_refused(self) -> None:
         self.assertRaisesRegex(ColumnError, "not declared", encrypt_column, self.session, Customer.login)
         self.assertRaisesRegex(ValueError, "page_rows", encrypt_column, self.session, Customer.email, page_rows=0)
@@ -180,7 +199,18 @@ class FromPlainOnPostgres(FromPlain, OnPostgres):
 
 
 class AgainOnPostgres(Again, OnPostgres):
-    pass
+    def test_a_run_waits_for_earlier_writes_and_not_for_later_ones(self) -> None:
+        earlier, later = self.write_before_a_rotation(), self.enterContext(self.sessions())
+
+        @event.listens_for(self.engine, "before_cursor_execute")
+        def in_the_pause(_connection: object, _cursor: object, statement: str, *_: object) -> None:
+            if "pg_sleep" in statement and earlier.in_transaction():
+                earlier.commit()
+                later.add(self.customer("bob"))
+                later.flush()
+
+        done = encrypt_column(self.session, Customer.email)
+        self.assertEqual((done.written, done.open_writes, done.recorded), (1, 0, True))
 
 
 def die_in_the_second_page(url: str) -> None:

@@ -11,7 +11,7 @@ from sqlalchemy import ColumnElement, func, true, tuple_
 from sqlalchemy.exc import IntegrityError
 from sqlalchemy.orm import QueryableAttribute, Session
 
-from conclave.sqlalchemy import _binding, _cells, _format, _plain, _record, _unique
+from conclave.sqlalchemy import _binding, _cells, _format, _open_writes, _plain, _record, _unique
 from conclave.sqlalchemy._field import ERASED, Cell, ColumnError, Row
 from conclave.sqlalchemy._index import Lookup
 from conclave.sqlalchemy._model import Changes, Identity, Model, has
@@ -38,6 +38,8 @@ class Progress:
     """At the end: whether the table records the model's binding. That takes a run over all rows, by its owner."""
     waiting: int = 0
     """The erased rows that may still need `previous`, because their erasure can be cancelled. The move stays open."""
+    open_writes: int = 0
+    """The transactions that wrote to the table before the run, and did not end in time. Their rows may be left out."""
 
 
 def encrypt_column(
@@ -57,6 +59,7 @@ def encrypt_column(
     records the binding, if the session's role owns the table, and no row can be hidden from it.
     If the binding changes, it records that first, and moves nothing if the role may not do so. It cannot move an
     erased value, so that move does not end while the erasure can be cancelled.
+    It first waits for open writes to the table: up to 10 seconds in PostgreSQL, and the driver's `timeout` in SQLite.
     With an `AsyncSession`, call `await session.run_sync(encrypt_column, attribute)`.
 
     Args:
@@ -79,11 +82,12 @@ def encrypt_column(
     field = column_type.field
     table = _Table(session, Model(attribute.parent.mapper, [field]), any_key)
     table.begin()
-    done = Progress(table.count(after), last=after)
+    open_writes = table.wait_for_writes()
+    done = Progress(table.count(after), last=after, open_writes=open_writes)
     while page := table.page(done.last, page_rows):
         written = table.rewrite(done.last, page)
-        done = Progress(
-            total=done.total,
+        done = replace(
+            done,
             visited=done.visited + len(page),
             written=done.written + len(written),
             last=next(reversed(page)),
@@ -115,6 +119,10 @@ class _Table:
             if self._field.plain and not self._any_key:
                 _binding.before_migration(self._session, source, self._field)
             self._form = _binding.begin_move(self._session, source, self._field, self._changes)
+
+    def wait_for_writes(self) -> int:
+        with self._session.begin():
+            return _open_writes.wait(self._source(), self._model)
 
     def count(self, after: Identity | None) -> int:
         with self._session.begin():
@@ -185,6 +193,8 @@ class _Table:
             return f"it has visited a subclass. Give it the attribute of {owner.class_.__name__}"
         if source.may_hide_rows(self._field.sql_column.table):
             return "row-level security applies. Run it as a role that sees all rows"
+        if done.open_writes:
+            return "an earlier write to the table may still be open. Run it again when that transaction has ended"
         if done.waiting:
             return (
                 f"the erasure of {done.waiting} rows can still be cancelled, so keep `previous` and the columns that "
