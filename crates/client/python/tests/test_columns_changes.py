@@ -359,7 +359,8 @@ class UniqueOnPostgres(Unique, OnPostgres):
         session.flush()
         self.admin.rotate_key(self.index)
         self.store(User(id=2, email="ann"))
-        self.assertRaises(IntegrityError, session.commit)
+        for _ in range(2):
+            self.assertRaises(IntegrityError, session.commit)
 
 
 class ReleasesOnPostgres(Releases, OnPostgres):

@@ -81,7 +81,8 @@ def checking(state: ORMExecuteState, statement: Any, source: Source, fields: Ite
 
 def before_commit(session: Session) -> None:
     if not session.in_nested_transaction():
-        for source, field, identities in _unchecked.pop(session, ()):
+        # The rows stay noted, because the program may repeat a commit that has failed. `check` adds to the list.
+        for source, field, identities in list(_unchecked.get(session, ())):
             check(session, source, field, identities)
 
 
