@@ -260,6 +260,17 @@ class Unique(ChangeCase):
             session.add(User(id=2, email="ann"))
         self.assertEqual(self.emails(User, User.email.in_(["ann", "bob"])), ["bob", "ann"])
 
+    def test_a_flush_frees_a_value_before_it_undoes_a_soft_delete(self) -> None:
+        User, here = self.user(), text("gone = 0")
+        Index("one", User.email_index, unique=True, sqlite_where=here, postgresql_where=here).create(self.world.engine)
+        self.store(*(User(id=number, email="ann", gone=number - 1) for number in (1, 2, 3)))
+        self.change(User, 2, gone=0, email="bob")
+        with self.world.session() as session, session.begin():
+            first, third = session.get(User, 1), session.get(User, 3)
+            first.email, third.gone = "eve", 0
+        self.assertEqual(self.emails(User, User.email.in_(["ann", "bob", "eve"])), ["eve", "bob", "ann"])
+        self.assertRaises(IntegrityError, self.change, User, 2, email="ann")
+
 
 class Releases(ChangeCase):
     def test_a_model_without_search_leaves_no_stale_entry(self) -> None:

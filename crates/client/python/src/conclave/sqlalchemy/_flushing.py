@@ -4,7 +4,7 @@ from typing import Any
 from weakref import WeakKeyDictionary
 
 from sqlalchemy import Connection
-from sqlalchemy.orm import InstanceState, Mapper, Session
+from sqlalchemy.orm import NO_VALUE, InstanceState, Mapper, Session
 
 from conclave.sqlalchemy import _added, _index, _pickling, _rules, _scopes, _writes
 from conclave.sqlalchemy._field import ColumnError, Field
@@ -42,10 +42,10 @@ def before_update(model: Model, _: Mapper[Any], connection: Connection, state: S
         before = model.read(source, [state.identity], lock=True).get(state.identity)
     if values or before:
         _hold(state, Write(state.session, model, source, values, before, is_update=True))
-    freed = {field.index: None for field in values if field.index and _index.unique_rules(field)}
-    if freed and state.session._new:
-        # An INSERT of this flush may take the old value, and comes before the new entry.
-        model.write(source, [(row, freed) for row in model.read(source, [state.identity]).values()])
+    for field in values:
+        if field.index and _must_free_entry(state.session, field):
+            # The ORM's own UPDATE clears it. An earlier one would let a trigger raise the row's version.
+            state.dict[field.index], state.committed_state[field.index] = None, NO_VALUE
     _note_scopes(model, source, state)
 
 
@@ -107,6 +107,15 @@ def after_flush(session: Session, _: object) -> None:
 
 def _identity(state: State) -> Identity:
     return tuple(state.mapper.primary_key_from_instance(state.obj()))
+
+
+def _must_free_entry(session: Session, field: Field) -> bool:
+    """The new entry comes last. Until then, an INSERT or a change of the rule's other columns may meet the old one."""
+    rules = _index.unique_rules(field)
+    if session._new:
+        return bool(rules)
+    nulls_collide = any(rule.dialect_kwargs.get("postgresql_nulls_not_distinct") for rule in rules)
+    return bool(_scopes.columns(field)) and not nulls_collide
 
 
 def _note_scopes(model: Model, source: Source, state: State) -> None:
