@@ -12,9 +12,10 @@ from uuid import UUID, uuid4
 
 from cluster import ClusterCase
 from columns import postgres_url
-from sqlalchemy import ForeignKey, Integer, String, Uuid, create_engine, insert, select, text
+from sqlalchemy import FetchedValue, ForeignKey, Integer, String, Uuid, create_engine, insert, select, text
 from sqlalchemy.exc import IntegrityError
 from sqlalchemy.orm import DeclarativeBase, Session, mapped_column
+from sqlalchemy.orm.exc import StaleDataError
 from twins import World
 
 from conclave import Client, Item, errors, person_key
@@ -377,6 +378,29 @@ class OnPostgres(OutcomeCase):
 
 
 class WritesOnPostgres(Writes, OnPostgres):
+    def test_an_object_has_the_version_that_a_trigger_gave_its_row(self) -> None:
+        version = mapped_column(Integer, server_default="1", server_onupdate=FetchedValue())
+        counted = {"version": version, "__mapper_args__": {"version_id_col": version, "version_id_generator": False}}
+        User = self.model(columns={"id": mapped_column(Integer, primary_key=True), **counted}, unique=True)
+        self.sql(
+            "CREATE FUNCTION up() RETURNS trigger LANGUAGE plpgsql "
+            "AS 'BEGIN NEW.version = OLD.version + 1; RETURN NEW; END'",
+            "CREATE TRIGGER up BEFORE UPDATE ON users FOR EACH ROW EXECUTE FUNCTION up()",
+        )
+        session = self.world.session(expire_on_commit=False)
+        rows = [User(email="ann"), session.scalars(insert(User).returning(User), [{"email": "bob"}]).one()]
+        session.add_all(rows)
+        for _ in range(2):
+            session.commit()
+            for row in rows:
+                row.email += "!"
+            session.add(User())
+        session.commit()
+        self.assertEqual(self.emails(User, User.email.is_not(None)), ["bob!!", "ann!!"])
+        self.sql("UPDATE users SET id = id")
+        rows[0].email = "eve"
+        self.assertRaises(StaleDataError, session.commit)
+
     def test_a_role_that_may_only_insert_stores_values(self) -> None:
         User, role = self.model(columns=uuid_key(), unique=True), self.world.name
         self.sql(

@@ -1,5 +1,6 @@
 """Listens to a flush, and keeps the plaintexts of its objects away from the ORM's statements."""
 
+from collections import defaultdict
 from typing import Any
 from weakref import WeakKeyDictionary
 
@@ -8,7 +9,7 @@ from sqlalchemy.orm import NO_VALUE, InstanceState, Mapper, Session
 
 from conclave.sqlalchemy import _added, _index, _pickling, _rules, _scopes, _writes
 from conclave.sqlalchemy._field import ColumnError, Field
-from conclave.sqlalchemy._model import Identity, Model
+from conclave.sqlalchemy._model import Identity, Model, among, parts
 from conclave.sqlalchemy._source import Source
 from conclave.sqlalchemy._writes import Placeholder, Write
 
@@ -92,13 +93,14 @@ def after_rollback(session: Session, _: object) -> None:
         _restore(state, write)
 
 
-def after_flush(session: Session, _: object) -> None:
+def after_flush(session: Session, context: object) -> None:
     writes = _flushes.pop(session, {})
     for state, write in writes.items():
         write.identity = _identity(state)
     _writes.finish(session, list(writes.values()))
     for state, write in writes.items():
         _added.refresh(write.values, state, write.stored)
+    _refresh_generated({state: write for state, write in writes.items() if write.is_late}, context)
     for (source, field), states in _scoped.pop(session, {}).items():
         _scopes.check(session, source, field, [_identity(state) for state in states])
     for source in {write.source for write in writes.values()}:
@@ -107,6 +109,22 @@ def after_flush(session: Session, _: object) -> None:
 
 def _identity(state: State) -> Identity:
     return tuple(state.mapper.primary_key_from_instance(state.obj()))
+
+
+def _refresh_generated(writes: dict[State, Write], context: object) -> None:
+    """Our UPDATE has fired the table's triggers again. An expired version counter would miss another's write."""
+    groups: dict[tuple[Model, Source], dict[Identity, State]] = defaultdict(dict)
+    for state, write in writes.items():
+        groups[write.model, write.source][write.identity] = state
+    for (model, source), states in groups.items():
+        loaded = [name for name in model.generated() if any(name in state.dict for state in states.values())]
+        query, size = model.select().with_only_columns(*map(model.column, [*model.key, *loaded])), len(model.key)
+        for part in parts(list(states)) if loaded else ():
+            for row in source.execute(query.where(among(model.mapper.primary_key, part))):
+                state = states[tuple(row[:size])]
+                state.dict.update(zip(loaded, row[size:], strict=True))
+                # `sqlalchemy.ext.mutable` wraps the new values at this event.
+                state.manager.dispatch.refresh_flush(state, context, loaded)
 
 
 def _must_free_entry(session: Session, field: Field) -> bool:

@@ -45,6 +45,12 @@ class Model:
     def column(self, name: str) -> Column[Any]:
         return self.mapper.columns[name]
 
+    def generated(self) -> list[str]:
+        """The attributes that the database sets in each UPDATE."""
+        counter = None if self.mapper.version_id_generator else self.mapper.version_id_col
+        columns = self.mapper.columns.items()
+        return [name for name, it in columns if it is counter or getattr(it, "server_onupdate", None) is not None]
+
     def select(self) -> Select[Any]:
         """Selects the stored values, and all that they are bound to."""
         return select(*map(self.column, self._names)).select_from(self.mapper.persist_selectable)

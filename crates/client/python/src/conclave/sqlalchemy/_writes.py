@@ -52,6 +52,8 @@ class Write:
     foreseen: Row | None = None
     """What the values of a new row are bound to, if that is known before the INSERT."""
     is_update: bool = False
+    is_late: bool = False
+    """Whether the values were stored after the ORM's statement."""
     identity: Identity = ()
     """Set after the ORM's statement."""
     stored: dict[str, object] = field(default_factory=dict)
@@ -125,6 +127,7 @@ def finish(session: Session, writes: Sequence[Write]) -> None:
         if write.stored and write.foreseen and has(row, {name: write.foreseen[name] for name in bound}):
             write.model.check_stored(row, write.stored)
         else:
+            write.is_late = True
             late.append((write, row))
     _encrypt(late)
     changes: dict[tuple[Model, Source], Changes] = defaultdict(list)
