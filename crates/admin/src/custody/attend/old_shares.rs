@@ -112,7 +112,7 @@ impl Attendee<'_> {
             files.identity.display(),
         );
         let why = if set.abandoned {
-            "is from a rekey that was abandoned. Nothing needs it."
+            "is from a rekey that was abandoned. This cluster does not need it.\nIf the cluster was restored, later backups of its predecessor may."
         } else if status.backup_set_id.is_empty() {
             "is replaced. THE CLUSTER KNOWS OF NO BACKUP.\nIf somebody has a copy of a node's disk instead, that copy opens only with it."
         } else {

@@ -61,14 +61,19 @@ impl Shares {
             (&self.0.share, &new.share),
             (&self.0.identity, &new.identity),
         ];
-        for (usual, _) in pairs
-            .iter()
+        for (usual, new) in pairs
+            .into_iter()
             .filter(|(usual, _)| usual.exists() && !has_copy(usual))
         {
             let bytes = read(usual)?;
-            let ending =
-                before.map_or_else(|| hex::encode(&sha256(&bytes)[..4]), |set| set.to_string());
-            files::replace(&files::with_ending(usual, &format!(".{ending}")), &bytes)?;
+            let named = |ending: String| files::with_ending(usual, &format!(".{ending}"));
+            // After a restore, a rekey can deal shares a second time, under the same id.
+            let kept = before
+                .map(|set| named(set.to_string()))
+                .filter(|kept| kept != new);
+            let kept = kept.unwrap_or_else(|| named(hex::encode(&sha256(&bytes)[..4])));
+            set_aside_other(&kept, &bytes)?;
+            files::replace(&kept, &bytes)?;
         }
         for (usual, new) in pairs {
             files::replace(usual, &read(new)?)?;
@@ -136,6 +141,21 @@ mod tests {
             (path.exists(), fs::read(kept.path()).unwrap()),
             (false, b"first".to_vec())
         );
+    }
+
+    #[test]
+    fn a_second_share_of_one_set_becomes_the_usual_one() {
+        let (dir, set) = (tempfile::tempdir().unwrap(), SetId([1; 16]));
+        let [share, identity] = ["share.age", "identity.txt"].map(|name| dir.path().join(name));
+        let shares = Shares(SharePaths { share, identity });
+        let (usual, next) = (&shares.0, shares.paths_of(&set.0));
+        for (paths, text) in [(usual, "first"), (&next, "second")] {
+            fs::write(&paths.share, text).unwrap();
+            fs::write(&paths.identity, text).unwrap();
+        }
+        shares.make_current(&next, Some(set)).unwrap();
+        assert_eq!(fs::read(&usual.share).unwrap(), b"second");
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 4);
     }
 
     #[test]
