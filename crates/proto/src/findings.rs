@@ -23,6 +23,7 @@ pub fn of_node(name: &str, status: &NodeStatus) -> Vec<(Urgency, String)> {
     let faults = [
         (Urgency::Now, "state", &status.state_fault),
         (Urgency::Now, "storage", &status.storage_fault),
+        (Urgency::Now, "audit log", &status.audit_log_fault),
         (Urgency::Soon, "version", &status.level_fault),
         (Urgency::Soon, "clock", &status.clock_fault),
     ];

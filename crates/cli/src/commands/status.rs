@@ -192,7 +192,7 @@ json_of! {
         cluster_id, node_id, version, term, leader_id, led, not_ready, hsm, uptime_ms, recovery, lacks_signatures,
         last_log_index, committed_index, applied_index, snapshot_index, purged_index, snapshot_bytes, snapshot_received_bytes,
         audit_size, audit_root, disk_free_bytes, disk_bytes, recorded_ahead_ms, ending_certificates,
-        storage_fault, clock_fault, state_fault, level_fault,
+        storage_fault, audit_log_fault, clock_fault, state_fault, level_fault,
         custody_warning, certificate_warnings, configuration_warnings, credential_warnings, limit_warnings, region_warnings,
         notice_warnings,
         protection_period_ms, ending_warnings, erasure_warnings, destruction_notes,

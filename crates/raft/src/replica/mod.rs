@@ -78,6 +78,8 @@ pub(crate) struct Core {
     pub(crate) arrival: Mutex<Option<(u64, u64)>>,
     /// Tiles that were fetched for a snapshot, by segment. The next attempt need not read them all again.
     pub(crate) fetched: Mutex<BTreeMap<u64, Vec<Tile>>>,
+    /// A damaged segment of the audit log of which no node has sent a good copy.
+    pub(crate) unmended: Mutex<Option<u64>>,
     status: Arc<watch::Sender<ReplicaStatus>>,
     /// Tasks that run as long as openraft does. They publish the status, compare clocks and states, and purge the log.
     tasks: Mutex<JoinSet<()>>,
@@ -236,6 +238,7 @@ impl Replica {
             abandoned: Mutex::default(),
             arrival: Mutex::default(),
             fetched: Mutex::default(),
+            unmended: Mutex::default(),
             append_gate: RwLock::new(()),
             transfers: watch::Sender::default(),
             erasing: watch::Sender::new(LogIndex(0)),
@@ -381,6 +384,11 @@ impl Replica {
     /// not know the time.
     pub fn time(&self) -> Option<TimeMs> {
         self.0.time.now()
+    }
+
+    /// The number of a damaged segment of the audit log of which no node has sent a good copy.
+    pub fn unmended_segment(&self) -> Option<u64> {
+        *self.0.unmended.lock()
     }
 
     pub fn clock_fault(&self) -> Option<String> {

@@ -57,3 +57,33 @@ async fn leaves_move_out_of_snapshots_and_nodes_fetch_what_they_lack() {
         assert_eq!(cluster.replica(id).fault(), None);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_names_a_segment_that_nobody_has_until_it_is_back() {
+    let mut cluster = Cluster::prepare_real(3).await;
+    cluster.form().await;
+    for number in 0..600 {
+        cluster.propose(1, grant(number)).await.unwrap();
+    }
+    cluster.converge().await;
+    cluster.purge(&[1, 2, 3]).await;
+    let path = |id| {
+        cluster
+            .directory(id)
+            .unwrap()
+            .join("state/segments/0000000000")
+    };
+    let (paths, whole) = ([1, 2, 3].map(path), fs::read(path(1)).unwrap());
+    for path in &paths {
+        fs::write(path, []).unwrap();
+    }
+    let look = |cluster: &Cluster| {
+        drop(cluster.replica(1).audit_records(AuditSequence(0), 10));
+        cluster.replica(1).unmended_segment()
+    };
+    assert_eq!(cluster.eventually("the loss is named", look).await, 0);
+
+    fs::write(&paths[1], whole).unwrap();
+    let is_mended = |cluster: &Cluster| look(cluster).is_none().then_some(());
+    cluster.eventually("it is mended", is_mended).await;
+}

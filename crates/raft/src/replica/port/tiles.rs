@@ -14,6 +14,7 @@ use conclave_proto::peer::v1::{TilesReply, TilesRequest};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
 
@@ -147,13 +148,23 @@ impl Core {
             .machine
             .tiles_of_segment(segment)
             .map_err(|error| failed(&error))?;
-        let mended = self.complete(&tiles, &self.roster.others(), &|_| ()).await;
+        let whole = AtomicUsize::new(0);
+        let count = |_: &Tile| {
+            whole.fetch_add(1, Ordering::Relaxed);
+        };
+        let mended = self.complete(&tiles, &self.roster.others(), &count).await;
         // The node may have dropped the segment meanwhile.
         let archived = self
             .machine
             .with_state(|state| state.archived().agreed().archived);
-        if tiles.first().is_some_and(|it| it.segment() < archived) {
+        let segment = tiles.first().map(Tile::segment);
+        let mut unmended = self.unmended.lock();
+        unmended.take_if(|number| *number < archived || Some(*number) == segment);
+        if segment.is_some_and(|number| number < archived) {
             return Ok(false);
+        }
+        if whole.into_inner() < tiles.len() {
+            *unmended = segment;
         }
         mended
     }
@@ -177,6 +188,10 @@ pub(crate) fn scrub(core: &Arc<Core>) -> impl Future<Output = ()> + use<> {
             };
             let Some(core) = core.upgrade() else { return };
             pause = SCRUB_EVERY;
+            let unmended = *core.unmended.lock();
+            if let Some(segment) = unmended.filter(|number| *number != next) {
+                drop(core.mend(segment).await);
+            }
             match core.mend(next).await {
                 Ok(false) => {}
                 Ok(true) => {

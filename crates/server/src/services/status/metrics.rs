@@ -110,7 +110,7 @@ impl Scrape {
         let name = |it: SealState| it.as_str_name().trim_start_matches("SEAL_STATE_").to_lowercase();
         self.gauges("seal", "1 for the node's state", "state", all.map(|it| (name(it), (it == status.seal()).into())));
         let faults = [
-            ("storage", !status.storage_fault.is_empty()),
+            ("storage", !status.storage_fault.is_empty() || !status.audit_log_fault.is_empty()),
             ("clock", !status.clock_fault.is_empty()),
             ("state", !status.state_fault.is_empty()),
             ("version", !status.level_fault.is_empty()),

@@ -19,6 +19,12 @@ use conclave_proto::text::printable;
 use conclave_proto::{findings, v1 as wire};
 use conclave_raft::{Replica, Role};
 
+fn lost_segment(number: u64) -> String {
+    format!(
+        "no node has sent a good copy of segment {number}, so backups fail and no node can join (manual: Incidents, Audit records are lost)"
+    )
+}
+
 fn role(role: Role) -> wire::RaftRole {
     match role {
         Role::Leader => wire::RaftRole::Leader,
@@ -214,6 +220,10 @@ impl NodeContext {
             audit_size,
             audit_root,
             storage_fault: status.fault.unwrap_or_default(),
+            audit_log_fault: replica
+                .unmended_segment()
+                .map(lost_segment)
+                .unwrap_or_default(),
             log_syncs_total: replica.log_syncs(),
             clock_fault: replica.clock_fault().unwrap_or_default(),
             level_fault: replica.level_fault().unwrap_or_default(),
