@@ -93,6 +93,12 @@ class Life(KmipCase):
             self.assertEqual(sum(not isinstance(it, Refused) for each in answers for it in each), 7)
         self.refuses("PERMISSION_DENIED", self.kmip, "CHECK", id, T.USAGE_LIMITS_COUNT(1, kind=LONG))
 
+    def test_an_export_shows_what_earlier_items_of_its_batch_have_used(self):
+        limits = T.USAGE_LIMITS(T.USAGE_LIMITS_TOTAL(100, kind=LONG), T.USAGE_LIMITS_UNIT(enums.UsageLimitsUnit.BYTE))
+        id = T.UNIQUE_IDENTIFIER(self.kmip.create(ACTIVE, limits, mask("ENCRYPT")))
+        *_, exported = self.kmip.batch([("GET", id), ("ENCRYPT", id, ECB, BLOCK), ("EXPORT", id)])
+        self.assertEqual(bytes(exported), bytes(self.kmip("EXPORT", id)))
+
     def test_rekey_moves_the_name_and_keeps_the_old_material(self):
         for kmip in self.both():
             own = name(f"tape {kmip.version}")

@@ -76,12 +76,12 @@ async fn carry_out(
             && (request.on_error != Continuation::Continue || call.placeholder.is_none());
         let may_begin = |distance: usize| {
             let later = asked.get(index + distance).filter(|_| shares)?;
-            // Get Attributes opens the object for its Digest, but must see what an earlier use changes.
+            // Get Attributes and Export open the object, but must see what an earlier use changes.
             let only_reads = asked[index..=index + distance]
                 .iter()
                 .all(|it| reads_attributes(*it));
             let read = begin(node, began, *later).ok();
-            read.filter(|(operation, _)| only_reads || operation.uses_object())
+            read.filter(|(operation, _)| only_reads || only_uses(*operation))
         };
         let mut result = match ahead.next(&call, may_begin).await {
             Some(result) => result,
@@ -195,6 +195,10 @@ fn operation_of(item: Item<'_>) -> Option<Operation> {
 
 fn changes(item: Item<'_>) -> bool {
     operation_of(item).is_some_and(Operation::changes)
+}
+
+fn only_uses(operation: Operation) -> bool {
+    operation.uses_object() && operation != Operation::Export
 }
 
 fn reads_attributes(item: Item<'_>) -> bool {
