@@ -2,6 +2,7 @@
 
 import json
 import os
+import subprocess
 from base64 import b64decode, b64encode
 from functools import partial
 from pathlib import Path
@@ -77,6 +78,10 @@ class JsonCase(LoginCase):
 class Calls(JsonCase):
     def test_the_node_serves_the_description_of_the_manual(self) -> None:
         self.assertEqual(requests.get(f"{self.urls[0]}/openapi.json", verify=self.ca, timeout=PATIENCE_S).json(), DESCRIPTION)
+
+    def test_an_answer_to_head_has_no_body_in_http2(self) -> None:
+        command = ["curl", "--silent", "--head", "--http2", "--noproxy", "*", "--cacert", self.ca, f"{self.urls[0]}/"]
+        self.assertIn(b"HTTP/2 404", subprocess.check_output(command, timeout=PATIENCE_S))
 
     def test_a_use_has_its_record_with_request_id_attempt_and_context(self) -> None:
         request_id, context = os.urandom(16), {"row": "é7"}

@@ -24,7 +24,7 @@ use conclave_env::{Incoming, Io, repoll};
 use conclave_proto::peer::v1::forward_service_server::ForwardServiceServer;
 use conclave_proto::peer::v1::link_service_server::LinkServiceServer;
 use http::header::CONTENT_TYPE;
-use http::{HeaderValue, Method, Request, Response, StatusCode};
+use http::{HeaderValue, Method, Request, Response, StatusCode, Version};
 use http_body_util::Full;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -201,6 +201,17 @@ impl Port {
     }
 
     async fn answer(self: Arc<Self>, request: Request<Body>) -> Result<Response<Body>, Infallible> {
+        // hyper leaves the body out only in HTTP/1.
+        let is_bodiless = request.method() == Method::HEAD && request.version() == Version::HTTP_2;
+        let answer = self.route(request).await?;
+        Ok(if is_bodiless {
+            answer.map(|_| Body::empty())
+        } else {
+            answer
+        })
+    }
+
+    async fn route(self: Arc<Self>, request: Request<Body>) -> Result<Response<Body>, Infallible> {
         let kind = request.headers().get(CONTENT_TYPE);
         if let Some(grpc) = &self.grpc
             && kind.is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"))
