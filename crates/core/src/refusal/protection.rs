@@ -2,6 +2,7 @@
 
 use crate::ids::Revision;
 use crate::limits::{CUSTODIAN_REQUESTS_MAX, FORGETTINGS_MAX, PROTECTED_KEYRINGS_MAX};
+use crate::names::KeyName;
 use conclave_record::Reason;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -39,6 +40,10 @@ pub enum ProtectionRefusal {
         "{FORGETTINGS_MAX} requests to forget personal data wait for the end of the protection period: retry when the first is final"
     )]
     TooManyForgettings,
+    #[error(
+        "KMIP finds key {0} only under this name, and its keyring has a protection period: wait until the key is destroyed"
+    )]
+    KmipName(KeyName),
 }
 
 impl ProtectionRefusal {
@@ -46,7 +51,7 @@ impl ProtectionRefusal {
         match self {
             Self::NeedsCustodians { .. } | Self::NeedsSignatures => Reason::CustodiansNeeded,
             Self::NoRequest(_) => Reason::ProposalVoid,
-            Self::NothingToRecover => Reason::KeyState,
+            Self::NothingToRecover | Self::KmipName(_) => Reason::KeyState,
             Self::Period => Reason::Malformed,
             Self::TooManyRequests | Self::TooManyKeyrings | Self::TooManyForgettings => {
                 Reason::LimitReached

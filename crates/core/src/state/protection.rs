@@ -74,6 +74,15 @@ impl State {
         Err(ProtectionRefusal::NeedsCustodians { id, what }.into())
     }
 
+    /// A permit counts once. That of a switchover stays, because the same command goes on with an interrupted one.
+    pub(super) fn spend_permit(&mut self, guarded: Option<Guarded>) {
+        if let Some(guarded) = guarded.filter(|it| !matches!(it, Guarded::SwitchOver(_))) {
+            let permit = Decision::Permit(guarded);
+            let is_spent = |_, request: &CustodianRequest| request.decision == permit;
+            (self.protection.requests).remove_if(&mut self.shared.rows, is_spent);
+        }
+    }
+
     pub(super) fn lacking_permit(&self, change: &Change, now: TimeMs) -> Option<Guarded> {
         let guarded = self.guarded(change, now)?;
         let permits = |(_, request): (_, &CustodianRequest)| {
@@ -105,7 +114,7 @@ impl State {
         (self.custody()).is_some_and(|custody| custody.unconfirmed().is_none())
     }
 
-    fn guarded(&self, change: &Change, now: TimeMs) -> Option<Guarded> {
+    pub(super) fn guarded(&self, change: &Change, now: TimeMs) -> Option<Guarded> {
         if let Change::Import {
             target: ImportTarget::Version { name, .. },
             material,

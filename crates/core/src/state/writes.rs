@@ -151,6 +151,7 @@ impl State {
             proposal: approved.unwrap_or_default().0,
             ..self.note(&write.change)
         };
+        let guarded = self.guarded(&write.change, entry.clock);
         let answer = self
             .authorise(entry, write, approved.is_some())
             .and_then(|()| self.check_level(write.change.since()))
@@ -190,6 +191,7 @@ impl State {
             }
             Ok(_) => {
                 self.spend_approval(&write.change, ProposalId(note.proposal));
+                self.spend_permit(guarded);
                 if note.is_in_history {
                     self.clouds
                         .note_change_of(&mut self.shared, entry, &note.key);

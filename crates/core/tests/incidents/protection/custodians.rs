@@ -112,6 +112,8 @@ fn a_generated_key_takes_only_the_material_that_the_custodians_have_allowed() {
     cluster.sign_all();
     assert!(takes(&cluster) && needs_custodians(&cluster.write("eve", other)));
     cluster.must("eve", allowed);
+    let again = import(version(3), (7, 7));
+    assert!(needs_custodians(&cluster.write("eve", again)));
     // A new key reveals nothing.
     cluster.must("eve", import(new_key(key_spec("a/new", None), 2), (9, 9)));
 }

@@ -6,11 +6,11 @@ use crate::callers::Caller;
 use crate::error::ServiceError;
 use crate::services::convert;
 use conclave_core::limits::{VERSION_NUMBER_MAX, VERSIONS_PER_KEY_MAX};
-use conclave_core::refusal::{ChangedRefusal, NameRefusal};
+use conclave_core::refusal::{ChangedRefusal, NameRefusal, ProtectionRefusal};
 use conclave_core::regions::Extent;
 use conclave_core::{
     Change, ExpectedKey, Feature, Goal, Impact, KeyId, KeyName, KeyState, KeyUpdate, NewRotation,
-    Permission, Refusal, Revision, VersionNumber,
+    Permission, Refusal, Revision, State, VersionNumber,
 };
 use conclave_keystore::VersionPlace;
 use conclave_proto::v1::ReadConsistency::Linearizable;
@@ -83,37 +83,32 @@ impl KeyApi {
         }
     }
 
-    /// KMIP finds its objects only under the name of their key, and nothing gives a key its name back.
+    /// KMIP finds its objects only under the name of their key, and nothing gives a key its name back after a cancelled destruction.
     pub(super) async fn check_keeps_objects(
         &self,
         caller: &Caller,
         name: &KeyName,
     ) -> Result<(), ServiceError> {
-        if name
-            .as_str()
-            .split_once('/')
-            .is_none_or(|(_, rest)| rest != KMIP_KEY)
-        {
+        let mut parts = name.as_str().split('/').skip(1);
+        if parts.next() != Some(KMIP_KEY) {
             return Ok(());
         }
-        let objects = self
-            .0
-            .read(caller, Linearizable)
-            .await?
-            .with_state(|state| {
-                let key = state
-                    .keys()
-                    .get(name)
-                    .filter(|it| it.info.state != KeyState::Destroyed)?;
-                let counts = key
-                    .versions
-                    .iter()
-                    .map(|(number, _)| state.keys().data_key_count(key.info.id, number));
-                Some(counts.sum()).filter(|it| *it > 0)
-            });
-        objects.map_or(Ok(()), |it| {
-            Err(Refusal::from(NameRefusal::WrapsObjects(name.clone(), it)).into())
-        })
+        let wraps_objects = parts.next().is_none();
+        let refusal = |state: &State| -> Option<Refusal> {
+            let key = state.keys().get(name);
+            let key = key.filter(|key| key.info.state != KeyState::Destroyed)?;
+            if state.periods().of(&name.keyring()) > 0 {
+                return Some(ProtectionRefusal::KmipName(name.clone()).into());
+            }
+            let count_of = |(number, _)| state.keys().data_key_count(key.info.id, number);
+            let count = key.versions.iter().map(count_of).sum();
+            (wraps_objects && count > 0)
+                .then(|| NameRefusal::WrapsObjects(name.clone(), count).into())
+        };
+        let replica = self.0.read(caller, Linearizable).await?;
+        replica
+            .with_state(refusal)
+            .map_or(Ok(()), |refusal| Err(refusal.into()))
     }
 
     /// For a cluster below level 4.
