@@ -6,7 +6,7 @@ use super::vote::{Tally, ballot, decision_text};
 use crate::custody::sender::SendOptions;
 use crate::limits::HAND_BACK_WAIT;
 use crate::waiting::Waiting;
-use crate::{Context, Error, Topic};
+use crate::{Context, Error, Topic, text};
 use conclave_client::Client;
 use conclave_client::v1::{self, PairState, SharedKeyringState};
 use conclave_core::regions::Decision;
@@ -148,6 +148,13 @@ pub async fn take_over(context: Context<'_>, share: &SendOptions) -> Result<Take
         }
         // The custodian sees what the takeover saves.
         context.dialog.note(&home_text(home));
+        let keyrings = home.keyrings.iter();
+        for keyring in keyrings.filter(|keyring| keyring.state() == SharedKeyringState::Copying) {
+            context.dialog.warn(&format!(
+                "the copy of keyring {} is not complete, so the takeover lacks some of its keys",
+                text::one_line(&keyring.name)
+            ));
+        }
     }
     let ballot = ballot(context, sender, &decision_text(&Decision::TakeOver, before)).await?;
     let request = v1::TakeOverRequest {

@@ -56,7 +56,7 @@ impl Keys {
             Transition::ScheduleDestruction,
             Some(destruction),
         )?;
-        self.note_asker(shared, entry, (name, version), principal);
+        self.note_asker(shared, entry, (name, version), (principal, forced));
         note.due_ms = at.0;
         note.detail = Detail::from(StateChange {
             waiting_period_ms: wait_ms,

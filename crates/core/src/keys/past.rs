@@ -43,6 +43,7 @@ impl Key {
             }
             if let Some(past) = self.past_mut(part) {
                 past.cancellations = past.cancellations.saturating_add(1);
+                past.is_unforced = false;
             }
             if let Some((number, version)) =
                 part.zip(part.and_then(|number| self.versions.get(number)))
@@ -79,7 +80,7 @@ impl Key {
         }
     }
 
-    fn past_mut(&mut self, part: Part) -> Option<&mut Past> {
+    pub(super) fn past_mut(&mut self, part: Part) -> Option<&mut Past> {
         match part {
             None => Some(&mut self.info.fields_mut().past),
             Some(number) => Some(&mut self.versions.get_mut(number)?.later.later.past),

@@ -38,13 +38,16 @@ impl Keys {
         shared: &mut Shared,
         entry: Entry,
         (name, version): (&KeyName, Option<VersionNumber>),
-        asker: Option<&PrincipalName>,
+        (asker, is_forced): (Option<&PrincipalName>, bool),
     ) {
         if !shared.has(Feature::Merges) {
             return;
         }
         let asker = asker.cloned().map(Box::new);
         self.update(shared, entry, name, |key, rows| {
+            if let Some(past) = key.past_mut(version) {
+                past.is_unforced = !is_forced;
+            }
             let Some(number) = version else {
                 key.info.fields_mut().destruction_asked_by = asker;
                 return;

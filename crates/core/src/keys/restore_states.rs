@@ -98,7 +98,8 @@ impl Keys {
         }
         if logged == Transition::ScheduleDestruction {
             let principal = PrincipalName::new(&record.principal).ok();
-            self.note_asker(shared, entry, (&name, version), principal.as_ref());
+            let request = (principal.as_ref(), change.forced);
+            self.note_asker(shared, entry, (&name, version), request);
         }
         shared.rows.save_history(id, asked);
         Ok(if transition == Some(logged) {

@@ -29,7 +29,7 @@ pub struct Difference {
 pub(crate) enum Effect {
     /// Home keeps what it has.
     Listed,
-    /// Like [`Self::Listed`], but material or a revocation of the returning site is lost.
+    /// Like [`Self::Listed`], but material, a revocation or a guard is lost.
     Lost,
     /// The returning site hands material back afterwards.
     Returns,
@@ -114,10 +114,16 @@ impl Effect {
 
 impl Summary {
     pub fn add(&mut self, differences: Vec<Difference>) {
+        let ends = |life: Life| {
+            matches!(
+                life.state,
+                KeyState::Deactivated | KeyState::DestroyScheduled
+            )
+        };
         for Difference { line, effect, .. } in differences {
             let (rank, erasure) = match effect {
                 Effect::Destroyed(.., erasure) => (0, erasure),
-                Effect::Life(_, life) if life.state == KeyState::Deactivated => (1, None),
+                Effect::Life(_, life) if ends(life) => (1, None),
                 Effect::Lost | Effect::DataKey(_, DataKeyStep::Delete) => (1, None),
                 Effect::Life(..)
                 | Effect::Recovery(_)

@@ -28,6 +28,8 @@ pub struct Past {
     pub cancellations: u16,
     /// How often custodians have taken its deactivation or its compromise back.
     pub recoveries: u16,
+    /// Whether its scheduled destruction was only allowed because that site knew of no use and no data key.
+    pub is_unforced: bool,
     /// Its state just before it was destroyed. The other site can still cancel the destruction, and must then keep to this.
     pub last_life: Option<Life>,
 }

@@ -12,6 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 type Part = Option<VersionNumber>;
 
+const KEEP: &str = "To keep that data, cancel the destruction before its date";
+
 /// One key in both sites.
 pub(crate) struct Keys<'a> {
     pub(crate) base: Option<&'a KeyFacts>,
@@ -64,8 +66,7 @@ impl Keys<'_> {
         if base == Some(theirs) && recoveries(self.home) > recoveries(self.returning) {
             return None;
         }
-        let is_used = (self.is_used_at_home)(part);
-        let is_needed = !self.is_signed || is_used || (self.is_wrapping)(part);
+        let is_needed = !self.is_signed || self.need(part).is_some();
         let stays_scheduled =
             ours.state == KeyState::DestroyScheduled && self.destroyed.contains(&part);
         let counted = if stays_scheduled {
@@ -84,27 +85,11 @@ impl Keys<'_> {
             merge_life(base, home, side(last, self.returning), is_needed)
         });
         let merged = merge_life(base, side(before, self.home), returning, is_needed);
-        let is_destroyed = theirs.state == KeyState::Destroyed && ours != theirs;
-        let (result, effect) = if is_destroyed && home.has_cancelled {
-            let result = "Home has cancelled this destruction, so it is only scheduled again";
-            (result.to_owned(), Effect::Destroyed(part, merged, None))
-        } else if is_destroyed && self.is_signed {
-            let erasure = Erasure {
-                key: self.home.id,
-                version: part,
-                is_used,
-            };
-            let has = if is_used { "has" } else { "has not" };
-            let fate = if part.is_some() && (self.is_wrapping)(part) {
-                "Home has data keys under it. While any is left, it is only scheduled for destruction"
-            } else {
-                "It will be erased"
-            };
-            let result = format!("{fate}. Home {has} used it since the split");
-            (result, Effect::Destroyed(part, merged, Some(erasure)))
-        } else if is_destroyed {
-            let result = format!("It will be {}", words(merged));
-            (result, Effect::Destroyed(part, merged, None))
+        let is_scheduled = |life: Life| life.state == KeyState::DestroyScheduled;
+        let (result, effect) = if theirs.state == KeyState::Destroyed && ours != theirs {
+            self.destroyed(part, merged, home.has_cancelled)
+        } else if is_scheduled(merged) && !is_scheduled(ours) {
+            self.scheduled(part, merged)
         } else if recoveries(self.returning) > recoveries(self.home)
             && is_undone(base, merged, theirs)
         {
@@ -121,6 +106,64 @@ impl Keys<'_> {
         let (ours, theirs) = (words(ours), words(theirs));
         let words = format!("{ours} at home, {theirs} in the returning site. {result}");
         Some(self.of_key(part, &words, effect))
+    }
+
+    /// Only the returning site has destroyed the part.
+    fn destroyed(&self, part: Part, merged: Life, has_cancelled: bool) -> (String, Effect) {
+        let scheduled = |words| (words, Effect::Destroyed(part, merged, None));
+        if has_cancelled {
+            let words = "Home has cancelled this destruction, so it is only scheduled again";
+            return scheduled(words.to_owned());
+        } else if !self.is_signed {
+            return scheduled(self.warning(part, merged));
+        }
+        let erasure = Erasure {
+            key: self.home.id,
+            version: part,
+            is_used: (self.is_used_at_home)(part),
+        };
+        let has = if erasure.is_used { "has" } else { "has not" };
+        let fate = if part.is_some() && (self.is_wrapping)(part) {
+            format!("Home has data keys under it, so it is only scheduled for destruction. {KEEP}")
+        } else {
+            "It will be erased".to_owned()
+        };
+        let words = format!("{fate}. Home {has} used it since the split");
+        (words, Effect::Destroyed(part, merged, Some(erasure)))
+    }
+
+    /// Only the returning site has scheduled the part's destruction. Without force, it must pass home's counts, too.
+    fn scheduled(&self, part: Part, merged: Life) -> (String, Effect) {
+        let is_unforced = self.returning.past(part).is_unforced;
+        let spared = merged.after(Transition::CancelDestruction);
+        match self.need(part).zip(spared).filter(|_| is_unforced) {
+            Some((need, spared)) => (
+                format!(
+                    "{need}, and nobody has forced the destruction. It will be {}",
+                    words(spared)
+                ),
+                Effect::Life(part, spared),
+            ),
+            None => (self.warning(part, merged), Effect::Life(part, merged)),
+        }
+    }
+
+    fn warning(&self, part: Part, scheduled: Life) -> String {
+        let need = self.need(part).map(|need| format!(". {need}. {KEEP}"));
+        format!(
+            "It will be {}{}",
+            words(scheduled),
+            need.unwrap_or_default()
+        )
+    }
+
+    /// Why home may still need the part.
+    fn need(&self, part: Part) -> Option<&'static str> {
+        if (self.is_wrapping)(part) {
+            Some("Home has data keys under it")
+        } else {
+            (self.is_used_at_home)(part).then_some("Home has used it since the split")
+        }
     }
 
     fn labels(&self) -> Vec<Difference> {

@@ -94,4 +94,8 @@ pub enum PairRefusal {
         "a switchover would end the wait for {0}, which has not returned: link it to this site, or have the custodians run `conclave region give-up`"
     )]
     AwaitsSites(String),
+    #[error(
+        "this site has given all its keys to home in a merge, and has no new copy yet: bring home back, or restore a backup of either site"
+    )]
+    BetweenCopies,
 }

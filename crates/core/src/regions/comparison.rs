@@ -6,9 +6,10 @@ use crate::codec::{self, Later};
 use crate::ids::{ClusterId, DataKeyId, Fingerprint, KeyId, Revision, TimeMs};
 use crate::merge::{Basis, DataKeyFacts, KeyBase, KeyFacts, RuleBase};
 use crate::names::{KeyName, KeyringName};
-use crate::rules::Rule;
+use crate::rules::{Identity, Rule};
 use conclave_types::sha256;
 use serde::{Deserialize, Serialize};
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -108,10 +109,20 @@ pub struct SiteProof {
 
 impl RuleRange {
     pub(crate) fn contains(&self, rule: &Rule) -> bool {
-        let order =
-            |end: &Rule| (&rule.effect, &rule.principal).cmp(&(&end.effect, &end.principal));
+        let order = |end| Self::order(rule, end);
         self.from.as_ref().is_none_or(|it| order(it).is_ge())
             && self.until.as_ref().is_none_or(|it| order(it).is_lt())
+    }
+
+    /// Equal rules stay in one range, so that home sees an edit beside the rule that it has replaced.
+    pub(crate) fn order(one: &Rule, other: &Rule) -> Ordering {
+        match one.identity().zip(other.identity()) {
+            Some((
+                Identity::Credential { id: one, .. },
+                Identity::Credential { id: other, .. },
+            )) => one.cmp(other),
+            Some(_) | None => (&one.effect, &one.principal).cmp(&(&other.effect, &other.principal)),
+        }
     }
 }
 

@@ -113,11 +113,9 @@ impl State {
         for (rule, states) in all.into_iter().filter(|(it, _)| Some(*it) >= from) {
             // Home compares issuers by their URLs, so they stay together.
             let is_issuer = matches!(rule.identity(), Some(Identity::Issuer { .. }));
-            let last = range
-                .rules
-                .last_key_value()
-                .map(|(it, _)| (&it.effect, &it.principal));
-            let is_apart = !is_issuer && last != Some((&rule.effect, &rule.principal));
+            let last = range.rules.last_key_value();
+            let is_apart =
+                !is_issuer && last.is_none_or(|(last, _)| RuleRange::order(last, rule).is_ne());
             if (bytes >= STATES_PAGE_BYTES / 2 && is_apart) || bytes >= STATES_PAGE_BYTES {
                 range.until = Some(rule.clone());
                 break;

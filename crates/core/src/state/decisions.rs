@@ -6,8 +6,9 @@ use crate::custody::{Handover, HandoverKind, RequireSignatures, Signatures};
 use crate::entry::Entry;
 use crate::erasure::Cause;
 use crate::ids::Fingerprint;
+use crate::level::Feature;
 use crate::names::{KeyringName, PrincipalName, RegionName};
-use crate::refusal::{HandoverRefusal, Refusal, RegionRefusal};
+use crate::refusal::{HandoverRefusal, PairRefusal, Refusal, RegionRefusal};
 use crate::regions::{Ballot, Decision, Decisions, Home, Proof, Votes};
 use conclave_record::AuditOperation as Op;
 use conclave_types::sha256;
@@ -57,6 +58,10 @@ impl State {
             return self.vote_to_give_up(entry, vote, note);
         }
         let mut home = self.followed()?.clone();
+        let is_between_copies = home.keyrings.is_empty() && !home.later.reserved.is_empty();
+        if *decision == Decision::TakeOver && is_between_copies && self.has(Feature::Merges) {
+            return Err(PairRefusal::BetweenCopies.into());
+        }
         let mut ballot = Ballot::new(entry, self.cluster, &self.custodians, vote, note);
         if !count(&mut home, decision, &mut ballot)? {
             self.put_home(home);

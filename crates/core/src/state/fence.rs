@@ -92,7 +92,9 @@ impl State {
         let new: Vec<_> = new.collect();
         for keyring in &new {
             let share = link.and_then(|it| it.shares.get(*keyring));
-            let terms = share.map(Share::terms).unwrap_or_default();
+            // After taking its keyrings back, this site has no link.
+            let kept = || self.regions.home()?.merging().terms.get(*keyring).copied();
+            let terms = share.map(Share::terms).or_else(kept).unwrap_or_default();
             fence.keyrings.insert((*keyring).clone(), terms);
         }
         let words = format!("site {name} has taken the keyring over");

@@ -43,6 +43,8 @@ const GUARDED_IN_APPLY: &[&str] = &[
     // So does `State::begin_split`.
     "PairRefusal.20 InSplit: string",
     "PairRefusal.22 AwaitsSites: string",
+    // So does `State::decide_in_region`.
+    "PairRefusal.23 BetweenCopies: unit",
     // Only a change of level 5 gives sites up.
     "PairRefusal.19 NoSplit: unit",
 ];

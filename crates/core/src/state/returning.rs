@@ -130,9 +130,13 @@ impl State {
     }
 
     pub(super) fn can_share(&self, keyring: &KeyringName) -> bool {
+        self.check_can_share(keyring).is_ok()
+    }
+
+    pub(super) fn check_can_share(&self, keyring: &KeyringName) -> Result<(), RegionRefusal> {
         let prefix = format!("{keyring}/");
         let mut keys = self.keys.list(&prefix, None);
-        keys.all(|it| check_shareable(it, 0, self.level()).is_ok())
+        keys.try_for_each(|key| check_shareable(key, 0, self.level()))
     }
 
     /// Whether a merge may replace this link: it leads to the other site, which can no longer serve under it.

@@ -101,16 +101,20 @@ impl State {
         {
             return Ok(());
         }
+        let denial = self.export_denial(name, labels);
+        denial.map_or(Ok(()), |it| {
+            Err(RegionRefusal::ExportDenied(name.clone(), it.clone().into()))
+        })
+    }
+
+    pub(super) fn export_denial(&self, name: &KeyName, labels: &Labels) -> Option<&Rule> {
         let target = Target::key(name, Some(labels));
         let holds = |it: &Condition| matches!(it, Condition::Label { name, value } if target.has_label(name, value));
         let mut rules = self.access.about_everybody(name.keyring_str());
-        let denial = rules.find(|it| {
+        rules.find(|it| {
             it.effect == Effect::Deny
                 && it.covers(Permission::ExportKey, target)
                 && it.when.iter().all(holds)
-        });
-        denial.map_or(Ok(()), |it| {
-            Err(RegionRefusal::ExportDenied(name.clone(), it.clone().into()))
         })
     }
 }

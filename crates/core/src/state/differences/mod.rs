@@ -6,6 +6,8 @@ mod rules;
 
 use super::State;
 use crate::ids::TimeMs;
+use crate::keys::Key;
+use crate::lifecycle::KeyState;
 use crate::merge::{Basis, Difference, Effect};
 use crate::names::KeyringName;
 use crate::regions::{Source, States, StatesPage};
@@ -53,6 +55,37 @@ impl BaseOf {
 }
 
 impl Comparison<'_> {
+    /// Home has made keys in the split without the checks of a shared keyring.
+    fn sharing(&self) -> Vec<Difference> {
+        let (state, prefix) = (self.state, format!("{}/", self.keyring));
+        if let Err(refusal) = state.check_can_share(self.keyring) {
+            let words =
+                format!("the returning site erases its copy, and gets no new one: {refusal}");
+            let subject = format!("keyring {}", self.keyring);
+            return vec![Difference::new(&subject, &words, None, Effect::Lost)];
+        }
+        let is_new =
+            |key: &&Key| key.info.created_at >= self.since && key.info.state != KeyState::Destroyed;
+        let denied = |key: &Key| {
+            let rule = state.export_denial(&key.info.name, &key.info.labels)?;
+            let words = format!(
+                "the returning site gets a copy, although the rule `{rule}` denies its export"
+            );
+            Some(Difference::new(
+                key.info.name.as_str(),
+                &words,
+                Some(key.info.id),
+                Effect::Lost,
+            ))
+        };
+        state
+            .keys
+            .list(&prefix, None)
+            .filter(is_new)
+            .filter_map(denied)
+            .collect()
+    }
+
     fn is_news(&self, difference: &Difference) -> bool {
         !(difference.effect.is_made_once()
             && self.state.shared.base.has_recorded(difference.digest))
@@ -100,6 +133,9 @@ impl State {
                     .collect()
             }
             States::Rules(_) | States::Deleted(..) if base == BaseOf::Outdated => Vec::new(),
+            States::Rules(range) if is_of_pair && !range.is_of_all && range.from.is_none() => {
+                it.rules(range).into_iter().chain(it.sharing()).collect()
+            }
             States::Rules(range) => it.rules(range),
             States::Deleted(keyrings, ids) => ids
                 .iter()

@@ -36,10 +36,8 @@ impl Comparison<'_> {
             };
             (base, here, there)
         };
-        let removed_by_both = all
-            .iter()
-            .filter(|it| holders(it) == (Some(true), false, false));
-        let removed_by_both: Vec<_> = removed_by_both.copied().collect();
+        let is_gone = |it: &&Rule| holders(it) == (Some(true), false, false);
+        let removed_by_both: Vec<_> = all.iter().copied().filter(is_gone).collect();
         let stays = |it: &Rule| !range.contains(it) || holders(it) != (Some(true), true, false);
         let has_administrator = access
             .rules_on(EVERY)
@@ -81,7 +79,22 @@ impl Comparison<'_> {
         let enrolments = all.iter().copied().filter(is_new_enrolment);
         let enrolments = enrolments.filter(|_| self.is_signed).collect();
         let found = all.into_iter().rev().filter_map(difference);
-        self.rehearse(found.filter(|it| self.is_news(it)).collect(), enrolments)
+        let found = self.rehearse(found.filter(|it| self.is_news(it)).collect(), enrolments);
+        let widened = removed_by_both
+            .into_iter()
+            .filter_map(|it| self.widened(it));
+        found.into_iter().chain(widened).collect()
+    }
+
+    /// A rule on `*` gives much more than the removed one, so only people can decide whether it must go.
+    fn widened(&self, removed: &Rule) -> Option<Difference> {
+        if removed.scope == Scope::All {
+            return None;
+        }
+        let wider = (self.state.access.rules_on(EVERY)).find(|it| replaces(it, removed))?;
+        let words =
+            format!("both sites have removed it, but home's rule `{wider}` still gives this right");
+        Some(Difference::of_rule(removed, &words, Effect::Lost))
     }
 
     /// Tries the changes on a copy of the rules, so that no line promises what home would refuse. The returning site's new `enrolments`

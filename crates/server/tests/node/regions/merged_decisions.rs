@@ -7,7 +7,7 @@ use super::splits::{
 };
 use crate::data_keys::{delete, get, register};
 use crate::keys::{DAY_MS, Step};
-use crate::world::{World, assert_reason};
+use crate::world::{World, assert_reason, eventually};
 use conclave_core::Signature;
 use conclave_crypto::Share;
 use conclave_crypto::approval::verify;
@@ -90,7 +90,7 @@ fn enrolment((name, key): (&str, u8)) -> String {
 }
 
 const APPROVERS: [(&str, u8); 2] = [("ciso", 1), ("dpo", 2)];
-const DUAL_CONTROL: &str = "require 2 of ciso,dpo for access on *";
+const DUAL_CONTROL: &str = "require 2 of cfo,ciso,dpo for access on *";
 
 async fn require_approvals(site: &World) {
     for approver in APPROVERS {
@@ -155,6 +155,7 @@ async fn an_outdated_region_brings_no_recovered_compromise_back() {
     lose_standby(&main, &mut us).await;
     main.recover_all().await;
     eu.serves(KEY).await;
+    eu.stop().await;
     lose_home(&mut main, &mut eu).await;
     us.run_unsealed().await;
 
@@ -168,6 +169,10 @@ async fn the_custodians_can_recover_what_a_merge_has_ended() {
     eu.protect().await;
     create(&main, OTHER).await;
     let data_keys = [register(&main, KEY).await, register(&main, KEY).await];
+    eventually("the standby has all", async || {
+        get(&eu, &data_keys[1].data_key_id).await.is_ok()
+    })
+    .await;
     lose_standby(&main, &mut eu).await;
     for data_key in &data_keys {
         delete(&main, "admin", &data_key.data_key_id).await.unwrap();
@@ -175,8 +180,9 @@ async fn the_custodians_can_recover_what_a_merge_has_ended() {
     main.step(OTHER, Step::Deactivate).await.unwrap();
     main.step(KEY, Step::Compromise).await.unwrap();
     lose_home(&mut main, &mut eu).await;
-    come_back(&mut main, &eu).await;
-    assert_eq!(eu.with_state(|it| it.endings().iter().count()), 4);
+    let shown = come_back(&mut main, &eu).await;
+    let endings: Vec<_> = eu.with_state(|it| it.endings().iter().map(|it| it.id.kind).collect());
+    assert_eq!(endings.len(), 4, "{endings:?} after {shown:#?}");
 
     eu.recover_all().await;
     for data_key in &data_keys {
@@ -186,4 +192,48 @@ async fn the_custodians_can_recover_what_a_merge_has_ended() {
         assert_eq!(state_of(&eu, name).await, KeyState::Active);
     }
     check_rows(&[&eu]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_forced_destruction_ends_what_the_new_home_needs() {
+    for (step, words, state) in [
+        (Step::Destroy(30), "nobody has forced", KeyState::Disabled),
+        (
+            Step::ForceDestroy(30),
+            "To keep that data",
+            KeyState::DestroyScheduled,
+        ),
+    ] {
+        let (mut main, mut eu) = paired_sites().await;
+        create(&main, OTHER).await;
+        eventually("the standby has it", async || {
+            eu.get_key("admin", OTHER).await.is_ok()
+        })
+        .await;
+        lose_standby(&main, &mut eu).await;
+        main.step(OTHER, step).await.unwrap();
+        lose_home(&mut main, &mut eu).await;
+        register(&eu, OTHER).await;
+
+        let shown = come_back(&mut main, &eu).await;
+        assert_lists(&shown, OTHER, "Home has data keys under it");
+        assert_lists(&shown, OTHER, words);
+        assert_eq!(state_of(&eu, OTHER).await, state);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_protected_key_of_kmip_keeps_its_name() {
+    let world = World::unsealed().await;
+    world.protect().await;
+    for name in ["demo/kmip", "demo/kmip/vault"] {
+        create(&world, name).await;
+        world.step(name, Step::ForceDestroy(1)).await.unwrap();
+        let request = wire::UpdateKeyRequest {
+            name: name.to_owned(),
+            release_name: true,
+            ..Default::default()
+        };
+        assert_reason(world.keys("admin").update_key(request).await, "KEY_STATE");
+    }
 }

@@ -10,6 +10,7 @@ use super::splits::{
 use super::{KEY, home_and_region};
 use crate::data_keys::{delete, get, open, policy, register};
 use crate::keys::{DAY_MS, Step, pairs};
+use crate::web_doors::credential;
 use crate::world::{World, assert_reason, assert_says, eventually};
 use conclave_core::Level;
 use conclave_core::limits::VERSIONS_PER_KEY_MAX;
@@ -423,6 +424,59 @@ async fn an_edit_of_a_rule_does_not_outlive_its_removal_in_the_other_site() {
         "Home removes it",
     );
     assert_reason(eu.encrypt("ann", KEY, b"x").await, "PERMISSION_DENIED");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_date_does_not_save_a_revoked_api_key() {
+    let (mut main, mut eu) = paired_sites().await;
+    let rule = credential(&main, "demo").await.rule;
+    lose_standby(&main, &mut eu).await;
+    remove_rule(&main, &rule).await;
+    lose_home(&mut main, &mut eu).await;
+    remove_rule(&eu, &rule).await;
+    eu.add_rule(&rule.replace("until 2100", "until 2101")).await;
+
+    let shown = come_back(&mut main, &eu).await;
+    assert_lists(&shown, "rule `credential app", "Home removes it");
+}
+
+#[tokio::test(start_paused = true)]
+async fn custodians_see_the_guards_that_the_new_home_has_passed() {
+    let (mut main, mut eu) = paired_sites().await;
+    main.grant("ann", "demo").await;
+    main.add_rule(&format!("deny * export on {OTHER}")).await;
+    lose_standby(&main, &mut eu).await;
+    remove_rule(&main, "allow ann user on demo").await;
+    lose_home(&mut main, &mut eu).await;
+    remove_rule(&eu, "allow ann user on demo").await;
+    eu.grant("ann", "*").await;
+    create(&eu, OTHER).await;
+
+    let shown = come_back(&mut main, &eu).await;
+    assert_lists(
+        &shown,
+        "rule `allow ann user on demo`",
+        "still gives this right",
+    );
+    assert_lists(&shown, OTHER, "denies its export");
+}
+
+#[tokio::test(start_paused = true)]
+async fn takeovers_in_turn_keep_the_lease() {
+    let (mut main, mut eu) = paired_sites().await;
+    let lease_at = async |home: &World| home.region_status().await.regions[0].keyrings[0].lease_ms;
+    let before = lease_at(&main).await;
+    lose_standby(&main, &mut eu).await;
+    lose_home(&mut main, &mut eu).await;
+    main.run_unsealed().await;
+    for site in [&main, &eu] {
+        await_fence(site).await;
+        decide_to_take_over(site).await;
+    }
+    await_fence(&main).await;
+
+    merge(&eu, &main).await;
+    assert_eq!(lease_at(&eu).await, before);
 }
 
 #[tokio::test(start_paused = true)]

@@ -10,6 +10,8 @@ use std::collections::BTreeSet;
 pub(crate) enum Intent {
     Create,
     Revoke,
+    /// A destruction without force.
+    DestroyUnused,
     Cancel,
     Other,
 }

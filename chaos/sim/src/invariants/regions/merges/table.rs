@@ -80,7 +80,10 @@ impl Merge<'_> {
                 self.of_both(subject, [base.unwrap_or(new), new, last])
             }
             (Some(_), Some(State::Destroyed)) => self.erased(subject),
-            (Some(new), Some(old)) => self.of_both(subject, [base.unwrap_or(new), new, old]),
+            (Some(new), Some(old)) => {
+                let range = self.of_both(subject, [base.unwrap_or(new), new, old]);
+                self.spare(subject, new, range)
+            }
         };
         let states = State::ALL.into_iter().filter(|it| range.contains(it));
         states.map(|it| Some(Value::State(it))).collect()
@@ -185,6 +188,27 @@ impl Merge<'_> {
             spared..=most
         } else {
             least..=most
+        }
+    }
+
+    /// A destruction that the older site has not forced only disables what the newer site needs.
+    fn spare(
+        &self,
+        subject: &Subject,
+        new: State,
+        range: RangeInclusive<State>,
+    ) -> RangeInclusive<State> {
+        let last = self.record.changes_of(self.older(), subject).last();
+        let is_unforced = last.is_some_and(|it| it.intent == Intent::DestroyUnused);
+        let disabled = new.max(State::Disabled);
+        if !is_unforced || new == State::Scheduled || *range.start() != State::Scheduled {
+            range
+        } else if self.still_needs(subject) {
+            disabled..=disabled.max(State::Compromised)
+        } else if self.record.may_need(self.newer, subject) {
+            disabled..=State::Scheduled
+        } else {
+            range
         }
     }
 

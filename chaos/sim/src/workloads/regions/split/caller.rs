@@ -352,10 +352,11 @@ fn intent_of(step: Step) -> Intent {
     match step {
         Step::Resume | Step::Enable => Intent::Other,
         Step::Cancel => Intent::Cancel,
+        Step::Schedule { force: false } => Intent::DestroyUnused,
         Step::Suspend
         | Step::Disable
         | Step::Deactivate
         | Step::Compromise
-        | Step::Schedule { .. } => Intent::Revoke,
+        | Step::Schedule { force: true } => Intent::Revoke,
     }
 }

@@ -16,18 +16,19 @@ enum Rivalry {
     /// The same, after it has stopped a version.
     StopsVersionFirst(Step),
     /// One site destroys a version under which the other wraps a data key.
-    DestroysWrapper,
+    DestroysWrapper(Step),
     /// Both schedule a destruction, and one cancels it.
     Cancels,
     /// Both make a key of one name, and one destroys its own.
     DestroysNamesake,
 }
 
-const RIVALRIES: [Rivalry; 6] = [
+const RIVALRIES: [Rivalry; 7] = [
     Rivalry::DestroysKey,
     Rivalry::StopsVersionFirst(Step::Compromise),
     Rivalry::StopsVersionFirst(Step::Disable),
-    Rivalry::DestroysWrapper,
+    Rivalry::DestroysWrapper(SCHEDULE),
+    Rivalry::DestroysWrapper(Step::Schedule { force: false }),
     Rivalry::Cancels,
     Rivalry::DestroysNamesake,
 ];
@@ -51,7 +52,7 @@ impl Split<'_> {
                 Rivalry::StopsVersionFirst(step) => {
                     vec![at_home(&version, step), at_home(&whole, SCHEDULE)]
                 }
-                Rivalry::DestroysWrapper => vec![
+                Rivalry::DestroysWrapper(step) => vec![
                     (
                         heir,
                         Change::Register {
@@ -60,7 +61,7 @@ impl Split<'_> {
                         },
                     ),
                     (home, Change::Rotate(key)),
-                    at_home(&version, SCHEDULE),
+                    at_home(&version, step),
                 ],
                 Rivalry::Cancels => vec![
                     at_home(&whole, SCHEDULE),
