@@ -58,3 +58,8 @@ pub(crate) const AGE_HEADER_BYTES_MAX: u64 = 1 << 20;
 pub(crate) const IDENTITY_FILE_BYTES_MAX: u64 = 32 << 10;
 /// For one custodian in one repository. Each change of the shares or the secrets adds one.
 pub(crate) const IDENTITY_FILES_MAX: usize = 256;
+
+/// Whether a restore lies between two log indexes or node ids.
+pub fn are_incarnations_apart(one: u64, other: u64) -> bool {
+    one.abs_diff(other) > INDEX_GAP / 2
+}

@@ -374,11 +374,6 @@ impl Replay {
     }
 }
 
-/// Whether a restore lies between two log indexes or node ids.
-pub fn are_incarnations_apart(one: u64, other: u64) -> bool {
-    one.abs_diff(other) > INDEX_GAP / 2
-}
-
 /// Returns an id for the first node of a new incarnation, whose log also begins there. It is far above the `highest` old id or index.
 pub fn first_id_above(highest: u64) -> Result<NodeId, BackupError> {
     // It is rounded because people type it, and limited so that it fits in a join file.
