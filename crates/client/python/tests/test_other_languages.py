@@ -63,11 +63,12 @@ class Page(ClusterCase):
     @slow
     def test_typescript(self) -> None:
         self.follow("TypeScript", "ts", "first.ts")
-        self.shell("npm install typescript@5 @types/node@20")
-        self.shell("npx tsc --strict --noEmit --skipLibCheck --module nodenext first.ts")
+        self.shell("npm install typescript@7 @types/node@26")
+        options = "--strict --noEmit --skipLibCheck --allowImportingTsExtensions --types node --module nodenext"
+        self.shell(f"npx tsc {options} first.ts")
         binary = blocks("TypeScript", "ts")[0].replace("useBinaryFormat: false", "useBinaryFormat: true")
         (self.directory / "binary.ts").write_text(binary, "utf-8")
-        self.assert_prints(binary, self.shell("npx tsx binary.ts"), 4)
+        self.assert_prints(binary, self.shell("node binary.ts"), 4)
 
     @slow
     def test_go(self) -> None:
