@@ -80,7 +80,7 @@ prerequisites: ## Installs what building and testing need.
 	@$(NEED) test
 
 node:
-	@[[ -d $(PROGRAMS)/deps ]] || echo "conclave: the first build takes 12 to 30 minutes on two cores"
+	@[[ -d $(PROGRAMS)/build ]] || echo "conclave: the first build takes 12 to 30 minutes on two cores"
 	cargo build $(ALL) --bin conclaved --bin conclaved-setup --bin conclave
 
 build: ## Builds the programs that we ship, into target/release.

@@ -105,7 +105,7 @@ make_modules() {
     folder=$tools/node-$(cksum <"$list" | cut -d' ' -f1)
     modules=$folder/node_modules
     [[ -e $folder/complete ]] && return
-    node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)' || fail "$1 needs Node.js 20 or newer"
+    node -e 'process.exit(parseInt(process.versions.node) < 26 ? 1 : 0)' || fail "$1 needs Node.js 26 or newer, from https://nodejs.org"
     echo "conclave: npm will now install $1/package.json into $folder" >&2
     install -D -m 644 "$list" "$folder/package.json"
     npm install --prefix "$folder" --ignore-scripts --no-audit --no-fund >&2 </dev/null || fail "npm could not install $list"
@@ -205,7 +205,6 @@ find_missing() {
         has chromium || packages+=(chromium)
         has firefox-esr || has firefox || packages+=(firefox-esr)
         has certutil || packages+=(libnss3-tools)
-        has npm || packages+=(nodejs npm)
         has jq || packages+=(jq)
         has xz || packages+=(xz-utils)
         has shellcheck || packages+=(shellcheck)
@@ -395,11 +394,10 @@ modules)
 esac
 
 has cargo || fail "cargo is missing: install Rust with https://rustup.rs, open a new shell, and try again"
+(($(cargo --version | cut -d. -f2) >= 100)) || fail "Conclave needs Rust 1.100 or newer: run rustup update"
 
 if [[ $purpose == check || $purpose == test ]]; then
     cargo clippy --version >/dev/null || fail "clippy is missing: run rustup component add clippy"
-    # For cargo's `build-dir`, and for nextest.
-    (($(cargo --version | cut -d. -f2) >= 91)) || fail "the tests need Rust 1.91 or newer: run rustup update"
     has cargo-nextest || prebuilt_tool cargo-nextest "$nextest" >/dev/null
 fi
 

@@ -65,7 +65,7 @@ impl Shared {
         if let Some(budget) = &self.budget {
             let left = |left: u64| left.checked_sub(1);
             budget
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, left)
+                .try_update(Ordering::Relaxed, Ordering::Relaxed, left)
                 .ok()?;
         }
         (!self.window.is_closed()).then(Instant::now)

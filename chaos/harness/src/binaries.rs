@@ -34,8 +34,13 @@ fn directory_of(name: &str) -> Result<PathBuf> {
     }
     let this = env::current_exe().context("the path of this program")?;
     let here = this.parent().context("a program is in a directory")?;
-    // Tests are in TARGET/PROFILE/deps. A program such as `havoc` uses the programs beside it.
-    let Some(dir) = here.parent().filter(|_| here.ends_with("deps")) else {
+    // Tests are in TARGET/PROFILE/build/PACKAGE/HASH/out. A program such as `havoc` uses the programs beside it.
+    let is_test = here.ends_with("out")
+        && here
+            .ancestors()
+            .nth(3)
+            .is_some_and(|dir| dir.ends_with("build"));
+    let Some(dir) = here.ancestors().nth(4).filter(|_| is_test) else {
         return Ok(here.to_owned());
     };
     let extra = (!USUAL.contains(&name)).then_some(name);

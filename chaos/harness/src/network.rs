@@ -7,7 +7,6 @@ use async_trait::async_trait;
 use conclave_core::NodeId;
 use conclave_env::{Audience, Expect, Incoming, Io, Network, Remote, RemoteIdentity};
 use hyper_util::rt::TokioIo;
-use rustls::crypto::ring::default_provider;
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -29,7 +28,12 @@ impl BareTls {
     pub fn new(ca: &Path, credentials: Option<&Credentials>) -> Result<Self> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(ca)?)?;
-        let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+        #[expect(
+            deprecated,
+            reason = "nodes must also serve clients without a post-quantum group"
+        )]
+        let provider = rustls::crypto::ring::default_provider();
+        let builder = ClientConfig::builder_with_provider(Arc::new(provider))
             .with_protocol_versions(&[&rustls::version::TLS13])?
             .with_root_certificates(roots);
         let mut config = match credentials {

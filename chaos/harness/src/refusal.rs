@@ -17,7 +17,7 @@ pub struct Refusal {
 impl From<&Status> for Refusal {
     fn from(status: &Status) -> Self {
         let info = status.get_details_error_info();
-        let reason = info.map(|info| info.reason).unwrap_or_default();
+        let reason = info.map_or_default(|info| info.reason);
         Self {
             code: status.code(),
             reason,

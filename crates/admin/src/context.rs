@@ -41,7 +41,8 @@ pub trait Profile: Send + Sync {
 
     /// Returns the endpoints that are known, also without a certificate.
     fn endpoints(&self) -> Vec<String> {
-        (self.settings().map(|settings| settings.endpoints)).unwrap_or_default()
+        self.settings()
+            .map_or_default(|settings| settings.endpoints)
     }
 
     /// Returns the profile's folder, if `conclave enrol` has made it.

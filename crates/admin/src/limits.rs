@@ -46,7 +46,7 @@ pub(crate) const PROFILE_LOOK_MAX: Duration = Duration::from_secs(1);
 pub(crate) const PROFILE_NOTICE_MS: u64 = 30 * 86_400_000;
 /// So many certificates fit into one request for a node's register.
 pub(crate) const REGISTERED_AT_ONCE: usize = 100;
-pub(crate) const INVITATION_LIFE_DEFAULT: Duration = Duration::from_secs(3 * 86_400);
+pub(crate) const INVITATION_LIFE_DEFAULT: Duration = Duration::from_hours(3 * 24);
 
 // Backups, the audit log and evidence.
 
@@ -84,7 +84,7 @@ pub const ISSUER_ANSWER_BYTES_MAX: usize = 128 * 1024;
 /// For one request to an issuer.
 pub const ISSUER_DEADLINE: Duration = Duration::from_secs(20);
 /// How long a person may take to confirm a login in the browser.
-pub const DEVICE_WAIT_MAX: Duration = Duration::from_secs(1_800);
+pub const DEVICE_WAIT_MAX: Duration = Duration::from_mins(30);
 /// The pause between two questions whether the person has confirmed, unless the issuer names another (RFC 8628).
 pub const DEVICE_POLL_PAUSE: Duration = Duration::from_secs(5);
 /// How often an export that follows the log asks for new records.
@@ -144,7 +144,7 @@ pub const SEGMENTS_PER_READ_BACK: usize = 16;
 /// How often one pass of the upkeep looks and acts. An erasure in a bucket with versioning needs five rounds.
 pub const UPKEEP_ROUNDS_MAX: u32 = 8;
 /// After this time, a job reads all backups again that can have destroyed material, and gives its report a new date.
-pub const ERASURE_REPORTS_APART_MAX: Duration = Duration::from_secs(24 * 3_600);
+pub const ERASURE_REPORTS_APART_MAX: Duration = Duration::from_hours(24);
 /// A job remembers so many records that have ended a key. It keeps the early backups before older ones.
 pub const BACKUP_ENDINGS_MAX: usize = 10_000;
 /// A job that has waited this long for a list of its repository gives up its turn.

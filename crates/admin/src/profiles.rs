@@ -144,5 +144,5 @@ fn settings_text(endpoints: &[String]) -> String {
 /// Empty if the file cannot be read.
 fn text_of(path: &Path) -> String {
     let text = Input::read(path, Kind::SETTINGS).and_then(|input| input.text());
-    text.map(|text| text.to_string()).unwrap_or_default()
+    text.map_or_default(|text| text.to_string())
 }

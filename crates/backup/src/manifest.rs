@@ -101,7 +101,7 @@ impl Packer {
         }: Backup,
     ) -> String {
         let line = |it| format!("backup-destroyed {}\n", hex::encode(it));
-        let destroyed = self.destroyed.map(line).unwrap_or_default();
+        let destroyed = self.destroyed.map_or_default(line);
         let [rows, erasable] = <[_; 2]>::from(self.digests()).map(hex::encode);
         format!(
             "backup-index {index}\nbackup-time-ms {time}\nbackup-set {set}\nbackup-rows {rows}\nbackup-erasable {erasable}\n{destroyed}"

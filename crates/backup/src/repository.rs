@@ -250,7 +250,7 @@ impl Repository {
             .read(backup, identity)
             .ok()
             .and_then(|mut pieces| pieces.next()?.ok());
-        let mut readers = first.map(|piece| piece.readers).unwrap_or_default();
+        let mut readers = first.map_or_default(|piece| piece.readers);
         let own: Vec<_> = identity.recipients().collect();
         readers.retain(|reader| !self.recipients.contains(reader) && !own.contains(reader));
         readers
@@ -375,6 +375,16 @@ fn new_marker(site: &Site) -> Vec<u8> {
 }
 
 fn digest(mut file: impl Read) -> io::Result<(u64, [u8; 32])> {
-    let mut hash = Sha256::new();
-    Ok((io::copy(&mut file, &mut hash)?, hash.finalize().into()))
+    let (mut hash, mut length, mut buffer) = (Sha256::new(), 0, [0; 8 * 1024]);
+    loop {
+        match file.read(&mut buffer) {
+            Ok(0) => return Ok((length, hash.finalize().into())),
+            Ok(count) => {
+                hash.update(&buffer[..count]);
+                length += count as u64;
+            }
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
 }

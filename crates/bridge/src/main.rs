@@ -65,7 +65,9 @@ async fn main() -> ExitCode {
         .with(log)
         .with(Targets::new().with_target(module_path!(), Level::INFO))
         .init();
-    drop(rustls::crypto::ring::default_provider().install_default());
+    #[expect(deprecated, reason = "the SDK of AWS is built with ring, too")]
+    let provider = rustls::crypto::ring::default_provider();
+    drop(provider.install_default());
     match run(cli).await {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,

@@ -20,7 +20,7 @@ impl Quota {
     /// The bridge takes `percent` of what the cloud allows.
     pub(crate) fn new(calls_per_minute: u32, percent: u32) -> Self {
         Self {
-            gap: Duration::from_secs(60 * 100) / calls_per_minute / percent,
+            gap: Duration::from_mins(100) / calls_per_minute / percent,
             next: Mutex::new(Instant::now()),
         }
     }

@@ -86,7 +86,7 @@ impl Round<'_> {
                 Err(error) => done = Err(error),
             }
         }
-        entry.seen.problem = done.err().map(|it| it.to_string()).unwrap_or_default();
+        entry.seen.problem = done.err().map_or_default(|it| it.to_string());
         entry.seen.inspected_at = Some(now());
         if !entry.seen.problem.is_empty() {
             self.warn(entry, &entry.seen.problem);

@@ -28,7 +28,7 @@ pub(crate) fn grouped(command: Command) -> Command {
         let about = command.find_subcommand(name).and_then(Command::get_about);
         format!(
             "  {name:width$}{}\n",
-            wrapped(&about.map(ToString::to_string).unwrap_or_default()),
+            wrapped(&about.map_or_default(ToString::to_string)),
             width = INDENT - 2
         )
     };

@@ -65,10 +65,7 @@ fn arguments<'a>(all: impl Iterator<Item = &'a Arg>) -> String {
 }
 
 fn row(argument: &Arg) -> String {
-    let mut help = argument
-        .get_help()
-        .map(ToString::to_string)
-        .unwrap_or_default();
+    let mut help = argument.get_help().map_or_default(ToString::to_string);
     let values = argument.get_possible_values();
     let values: Vec<&str> = values
         .iter()

@@ -40,7 +40,7 @@ impl Pool {
         let moved = |current| (current == place).then_some(next);
         let _ = self
             .current
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, moved);
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, moved);
         next
     }
 

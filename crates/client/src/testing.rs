@@ -274,7 +274,7 @@ impl TestNode {
         let take = |left: usize| left.checked_sub(1);
         let cut = node
             .cuts
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, take);
         if cut.is_ok() {
             let request = requests.message().await?.unwrap();
             drop(node.answer(request).await);
@@ -300,7 +300,7 @@ fn use_error(status: &Status) -> use_reply::Result {
     let info = status.get_details_error_info();
     use_reply::Result::Error(v1::UseError {
         code: status.code().into(),
-        reason: info.map(|info| info.reason).unwrap_or_default(),
+        reason: info.map_or_default(|info| info.reason),
         message: status.message().to_owned(),
     })
 }

@@ -11,6 +11,7 @@ use conclave_types::sha256;
 use serde::de::{DeserializeOwned, Visitor};
 use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use std::convert::Infallible;
 use std::fmt;
 use std::marker::PhantomData;
 use thiserror::Error;
@@ -27,7 +28,7 @@ pub enum DecodeError {
     )]
     Format(u8),
     #[error("the bytes are not of format {FORMAT}: {0}")]
-    Damaged(#[from] postcard::Error),
+    Damaged(#[from] postcard::DeserializerError<postcard::UnexpectedEnd, Infallible>),
     #[error("{0} bytes too many")]
     Trailing(usize),
 }
@@ -41,8 +42,7 @@ pub(crate) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
 
 /// Counts the bytes that [`encode`] makes, without the format byte.
 pub(crate) fn encoded_bytes<T: Serialize>(value: &T) -> usize {
-    postcard::experimental::serialized_size(value)
-        .expect("our types have no shape postcard cannot write")
+    postcard::serialized_size(value).expect("our types have no shape postcard cannot write")
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
@@ -82,7 +82,7 @@ impl<T: Default + PartialEq + Serialize> Serialize for Later<T> {
         let bytes = if self.0 == T::default() {
             Vec::new()
         } else {
-            postcard::to_stdvec(&self.0).map_err(S::Error::custom)?
+            postcard::to_vec(&self.0).map_err(S::Error::custom)?
         };
         serializer.serialize_bytes(&bytes)
     }

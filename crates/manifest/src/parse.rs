@@ -221,8 +221,7 @@ fn suggestion<'a>(typed: &str, words: impl Iterator<Item = &'a str>) -> String {
     let rated = words.map(|word| (strsim::jaro(typed, word), word));
     let best = rated.max_by(|a, b| a.0.total_cmp(&b.0));
     best.filter(|(similarity, _)| *similarity > SIMILARITY_MIN)
-        .map(|(_, word)| format!(": did you mean `{word}`?"))
-        .unwrap_or_default()
+        .map_or_default(|(_, word)| format!(": did you mean `{word}`?"))
 }
 
 struct Lines<'a> {

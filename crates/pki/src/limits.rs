@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-pub const DAY: Duration = Duration::from_secs(86_400);
-pub const AUTHORITY_LIFE: Duration = Duration::from_secs(3_653 * 86_400);
+pub const DAY: Duration = Duration::from_hours(24);
+pub const AUTHORITY_LIFE: Duration = Duration::from_hours(3_653 * 24);
 /// A custodian may connect only once a year, to rehearse.
 pub const CERTIFICATE_DAYS_DEFAULT: u16 = 730;
-pub const INVITATION_LIFE_MAX: Duration = Duration::from_secs(30 * 86_400);
+pub const INVITATION_LIFE_MAX: Duration = Duration::from_hours(30 * 24);
 /// For clocks that are a little behind.
-pub const BACKDATED: Duration = Duration::from_secs(3_600);
+pub const BACKDATED: Duration = Duration::from_hours(1);
 /// For PBKDF2 with SHA-256, as OWASP advises.
 pub const PASSPHRASE_ROUNDS: u32 = 600_000;
 pub const PASSPHRASE_CHARS_MIN: usize = 12;

@@ -57,12 +57,16 @@ impl Signer {
 /// What the key must sign: the template's subject and attributes, with another public key. `None` unless both are DER.
 pub fn info(template: Option<&[u8]>, public_key: &[u8]) -> Option<Vec<u8>> {
     let info = match template {
-        Some(request) => <[AnyRef<'_>; 3]>::from_der(request).ok()?[0],
+        Some(request) => fields::<3>(AnyRef::from_der(request).ok()?)?[0],
         None => AnyRef::from_der(EMPTY_INFO).ok()?,
     };
-    let mut fields: [AnyRef<'_>; 4] = info.decode_as().ok()?;
+    let mut fields = fields::<4>(info)?;
     fields[2] = AnyRef::from_der(public_key).ok()?;
     fields.to_der().ok()
+}
+
+fn fields<const N: usize>(sequence: AnyRef<'_>) -> Option<[AnyRef<'_>; N]> {
+    sequence.decode_as::<Vec<_>>().ok()?.try_into().ok()
 }
 
 fn to_pem(info: &[u8], identifier: &[u8], signature: &[u8]) -> der::Result<String> {

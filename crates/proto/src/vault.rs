@@ -68,7 +68,7 @@ pub fn key_name(mount: &str, name: &str) -> String {
         return format!("{mount}/{name}");
     }
     let kept: String = name.chars().take(KEPT_CHARS).collect();
-    let hash = format!("{:x}", Sha256::digest(name));
+    let hash = hex::encode(Sha256::digest(name));
     format!(
         "{mount}/{}{kept}--{hash:.32}",
         if name.starts_with('_') { "x" } else { "" }

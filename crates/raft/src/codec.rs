@@ -1,6 +1,7 @@
 //! Encodes this crate's values for the disk: one byte for the format, then postcard.
 
 use serde::{Serialize, de::DeserializeOwned};
+use std::convert::Infallible;
 use thiserror::Error;
 
 /// The format of everything that is written to the disk or sent to other nodes.
@@ -13,7 +14,7 @@ pub(crate) enum DecodeError {
     #[error("format {0} is not known to this version: upgrade the node")]
     Format(u32),
     #[error("damaged: {0}")]
-    Damaged(#[from] postcard::Error),
+    Damaged(#[from] postcard::DeserializerError<postcard::UnexpectedEnd, Infallible>),
     #[error("{0} bytes too many")]
     Trailing(usize),
 }
@@ -29,7 +30,7 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError
 
 /// Encodes a value without the format's byte, for frames that have a separate field for the format.
 pub(crate) fn encode_payload<T: Serialize>(value: &T) -> Vec<u8> {
-    postcard::to_stdvec(value).expect("our types have no shape postcard cannot write")
+    postcard::to_vec(value).expect("our types have no shape postcard cannot write")
 }
 
 pub(crate) fn decode_payload<T: DeserializeOwned>(

@@ -63,7 +63,7 @@ impl CertificateStore {
         // The authority brings all of this again with its next command.
         let kept = managed.as_ref().and_then(|it| fs::read(it.delivery()).ok());
         let kept = kept.and_then(|it| wire::InstallCertificatesRequest::decode(it.as_slice()).ok());
-        let delivered = kept.map(Delivered::from).unwrap_or_default();
+        let delivered = kept.map_or_default(Delivered::from);
         network.set_renewed(delivered.waiting.keys().copied().collect());
         let recovered = managed
             .as_ref()
@@ -71,9 +71,7 @@ impl CertificateStore {
         Self {
             network,
             first: None,
-            register: Mutex::new(Arc::new(
-                managed.as_ref().map(Register::read).unwrap_or_default(),
-            )),
+            register: Mutex::new(Arc::new(managed.as_ref().map_or_default(Register::read))),
             proposals: Mutex::default(),
             recovered: Mutex::new(recovered.unwrap_or_default()),
             managed: Mutex::new(managed),

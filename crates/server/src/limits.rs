@@ -58,7 +58,7 @@ pub const TOKEN_INTERVAL: Duration = Duration::from_millis(100);
 pub const TOKEN_BURST: u32 = 300;
 /// For a wrapped key in an import: 512 bytes from RSA, and with KWP a little more than the key.
 pub const IMPORTED_BYTES_MAX: usize = 8 * 1024;
-pub const IMPORT_LIFE_DEFAULT: Duration = Duration::from_secs(86_400);
+pub const IMPORT_LIFE_DEFAULT: Duration = Duration::from_hours(24);
 /// How much later than its job an id ends. The job's life begins only when its key is made and committed.
 pub const IMPORT_END_MARGIN_MS: u64 = 10 * 60_000;
 /// Audit records that one call can prove.
@@ -77,7 +77,7 @@ pub const TOKEN_BYTES_MAX: usize = 16 * 1024;
 /// Room for a token that is a little too long, so that it gets its own error.
 pub const LOGIN_BYTES_MAX: usize = TOKEN_BYTES_MAX + 4 * 1024;
 /// Kubernetes replaces a token after this time at the latest. An older token is refused, whenever it expires.
-pub const TOKEN_AGE_MAX: Duration = Duration::from_secs(86_400);
+pub const TOKEN_AGE_MAX: Duration = Duration::from_hours(24);
 /// How far an issuer's clock may be ahead of the node's.
 pub const TOKEN_AHEAD_MAX: Duration = Duration::from_secs(30);
 /// A login's certificate begins this early, for nodes and clients whose clocks are behind.
@@ -117,7 +117,7 @@ pub const DISCARDED_BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// How long a node waits for the next piece of such a body.
 pub const DISCARDED_BODY_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// A node closes a connection of KMIP after so long without a request. Some clients keep theirs, and do not connect again by themselves.
-pub const KMIP_IDLE_MAX: Duration = Duration::from_secs(24 * 3_600);
+pub const KMIP_IDLE_MAX: Duration = Duration::from_hours(24);
 /// For a body that the node must read before it can verify the caller's signature.
 pub const UNPROVED_BYTES_MAX: usize = 64 * 1024;
 /// Most bodies are shorter. The largest plaintext of AWS KMS fits.
@@ -184,7 +184,7 @@ pub const LARGE_WEIGHT: usize = 8;
 pub(crate) const REPORT_INTERVAL: Duration = Duration::from_millis(40);
 pub(crate) const REPORT_BURST: u32 = 16;
 /// When a nearly full disk has lost no room for this long, all tenants begin again.
-pub(crate) const DISK_STEADY_AFTER: Duration = Duration::from_secs(3_600);
+pub(crate) const DISK_STEADY_AFTER: Duration = Duration::from_hours(1);
 /// Changes that each principal can still make then. A suspension has about 200 bytes.
 pub(crate) const EMERGENCY_BYTES: usize = 64 * 1024;
 /// On a nearly full disk, a byte of the log counts this many times: it is stored more than once, and the other nodes add theirs.
@@ -227,7 +227,7 @@ pub const ROTATIONS_EXAMINED_MAX: usize = 10_000;
 /// How long the material for a rotation may take: others who ask for RSA keys may come first.
 pub const MATERIAL_PATIENCE: Duration = Duration::from_secs(30);
 /// Time between the request to destroy a key and its destruction.
-pub const WAITING_PERIOD_DEFAULT: Duration = Duration::from_secs(30 * 86_400);
+pub const WAITING_PERIOD_DEFAULT: Duration = Duration::from_hours(30 * 24);
 /// How long the record of an erasure may take to commit.
 pub const ERASURE_PATIENCE: Duration = Duration::from_secs(5);
 /// A node that does not lead makes a rotation once it is overdue for this long.
@@ -258,8 +258,8 @@ pub const STORAGE_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// soon full again; another node should lead meanwhile.
 pub const STORAGE_REST: Duration = Duration::from_secs(5);
 /// How long before the end of a certificate a node begins to warn.
-pub const CERTIFICATE_NOTICE: Duration = Duration::from_secs(30 * 86_400);
-pub const CERTIFICATE_WARNING_INTERVAL: Duration = Duration::from_secs(86_400);
+pub const CERTIFICATE_NOTICE: Duration = Duration::from_hours(30 * 24);
+pub const CERTIFICATE_WARNING_INTERVAL: Duration = Duration::from_hours(24);
 pub const SHUTDOWN_MAX: Duration = Duration::from_secs(9);
 /// How often a node looks whether it is leaving the cluster.
 pub const LEAVE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -453,7 +453,7 @@ pub const DELIVERED_NOTICES_MAX: usize = 2_000;
 pub const NOTICE_REPORT_LIFE: Duration = Duration::from_secs(45);
 /// Status warns when the last report of any sender has such an age. The warning ends, because notices can be switched off.
 pub const NOTICE_SILENCE: std::ops::Range<Duration> =
-    Duration::from_secs(120)..Duration::from_secs(7 * 24 * 3_600);
+    Duration::from_secs(120)..Duration::from_hours(7 * 24);
 
 /// Status names so many endings one by one.
 pub(crate) const ENDINGS_NAMED_MAX: usize = 10;

@@ -280,7 +280,7 @@ impl Checkpoints {
 }
 
 fn encode(checkpoint: &Checkpoint) -> Vec<u8> {
-    let body = postcard::to_stdvec(checkpoint).expect("a checkpoint is plain data");
+    let body = postcard::to_vec(checkpoint).expect("a checkpoint is plain data");
     let mut manifest = vec![FORMAT];
     manifest.extend_from_slice(&sha256(&body));
     manifest.extend_from_slice(&body);

@@ -65,7 +65,7 @@ pub(crate) const SESSIONS_MAX: usize = 4_096;
 /// Room for a session with a host name of a hundred bytes, but not for one with a certificate.
 pub(crate) const SESSION_BYTES_MAX: usize = 200;
 /// A caller is warned so long before its certificate ends, but only in the last of so many parts of its life.
-pub const END_NOTICE: Duration = Duration::from_secs(30 * 86_400);
+pub const END_NOTICE: Duration = Duration::from_hours(30 * 24);
 pub const END_NOTICE_PARTS: u32 = 4;
-pub const WARNED_LIFE_MIN: Duration = Duration::from_secs(2 * 86_400);
-pub const END_WARNING_INTERVAL: Duration = Duration::from_secs(86_400);
+pub const WARNED_LIFE_MIN: Duration = Duration::from_hours(2 * 24);
+pub const END_WARNING_INTERVAL: Duration = Duration::from_hours(24);

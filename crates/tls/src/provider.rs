@@ -18,6 +18,7 @@ fn default_provider() -> CryptoProvider {
         rustls::crypto::aws_lc_rs::kx_group::X25519MLKEM768,
     );
     #[cfg(not(feature = "fips"))]
+    #[expect(deprecated, reason = "ring lacks a post-quantum group, which we add")]
     let (mut provider, hybrid) = (
         rustls::crypto::ring::default_provider(),
         &crate::hybrid::Hybrid,

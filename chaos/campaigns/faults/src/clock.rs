@@ -10,7 +10,7 @@ use super::settings::{Kind, Settings};
 use super::trials::trials;
 use anyhow::Result;
 use conclave_harness::{Cluster, NODES, Options};
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::time::sleep;
 
 /// In either direction.

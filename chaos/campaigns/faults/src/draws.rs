@@ -3,7 +3,7 @@
 
 use super::settings::Kind;
 use rand::seq::IteratorRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use std::ops::RangeInclusive;
 use std::time::Duration;

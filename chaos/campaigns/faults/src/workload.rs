@@ -9,7 +9,7 @@ use conclave_checker::history::{Asked, History, Recorder};
 use conclave_env::clock::Clock as _;
 use conclave_env::os::OsClock;
 use conclave_harness::{Cluster, NODES};
-use rand::Rng as _;
+use rand::RngExt as _;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};

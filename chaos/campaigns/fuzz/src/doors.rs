@@ -34,7 +34,7 @@ const SECRET_MEMBERS: [&str; 8] = [
 /// The door for AWS KMS takes the region from this header.
 const AUTHORIZATION: &str = "AWS4-HMAC-SHA256 Credential=cvc1.0.app/20270115/eu-west-1/kms/aws4_request,SignedHeaders=host,\
     Signature=0000000000000000000000000000000000000000000000000000000000000000";
-const HOUR: Duration = Duration::from_secs(3_600);
+const HOUR: Duration = Duration::from_hours(1);
 
 /// The name and the encoded request of each call to the node.
 type Calls = Vec<(&'static str, Vec<u8>)>;

@@ -12,7 +12,7 @@ use prost_types::Timestamp;
 use std::time::{Duration, UNIX_EPOCH};
 
 /// When botocore signed the vectors.
-const NOW: Duration = Duration::from_secs(1_772_323_080);
+const NOW: Duration = Duration::from_mins(29_538_718);
 
 pub(crate) fn run(input: &[u8]) {
     let [head, body] = parts(input);

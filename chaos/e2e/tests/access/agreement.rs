@@ -10,7 +10,7 @@ use conclave_core::{
 use conclave_harness::every_call::{call_until_settled, prepare};
 use conclave_harness::{Cluster, Options, requests};
 use futures::future::try_join_all;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use std::collections::BTreeMap;
 use std::time::UNIX_EPOCH;
@@ -411,8 +411,7 @@ async fn every_call_needs_its_act_and_its_condition() -> Result<()> {
                     let said = call_until_settled(&channel, call, request)
                         .await
                         .err()
-                        .map(|it| it.reason)
-                        .unwrap_or_default();
+                        .map_or_default(|it| it.reason);
                     ensure!(
                         (said != "PERMISSION_DENIED") == (holds && act == needed && !lacks),
                         "{name} with `{line}`: {said}"

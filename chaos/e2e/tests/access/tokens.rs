@@ -123,7 +123,7 @@ async fn each_bad_token_is_refused_with_its_reason_and_no_token_is_kept() -> Res
     let before = world.cluster.catches_up(1).await?.audit_size;
     for (number, (token, words)) in (0..).zip(bad_tokens(&world.claims("pod"))) {
         let refused = world.once(world.login(token, 1 + number % 3)).await.err();
-        let said = refused.map(|it| it.to_string()).unwrap_or_default();
+        let said = refused.map_or_default(|it| it.to_string());
         ensure!(
             said.contains(words),
             "token {number} must be refused with {words:?}: {said}"

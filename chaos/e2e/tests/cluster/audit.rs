@@ -228,8 +228,7 @@ fn each_once(log: &[AuditEntry], uses: &[Use]) -> Result<()> {
     for (request_id, operation, count) in uses {
         let found = by_request
             .get(request_id.as_slice())
-            .map(Vec::as_slice)
-            .unwrap_or_default();
+            .map_or_default(Vec::as_slice);
         let allowed: Vec<_> = found
             .iter()
             .filter(|it| it.outcome() == Outcome::Allowed)

@@ -2,8 +2,8 @@
 //! product. Also draws random rules.
 
 use crate::named::keyring_of;
-use rand::Rng;
 use rand::seq::IndexedRandom as _;
+use rand::{Rng, RngExt as _};
 use std::collections::{BTreeMap, BTreeSet};
 
 const USER: &str = "encrypt decrypt sign verify mac agree random read";

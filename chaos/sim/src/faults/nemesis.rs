@@ -8,7 +8,7 @@ use crate::invariants::watch::Watch;
 use crate::plan::{Plan, Profile, Stream, Wish, rng};
 use crate::world::shared::Shared;
 use conclave_checker::invariants::Violation;
-use rand::{Rng as _, RngCore as _, SeedableRng as _};
+use rand::{Rng as _, RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use std::collections::BTreeMap;
 use std::time::Duration;

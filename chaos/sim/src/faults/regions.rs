@@ -7,7 +7,7 @@ use crate::world::orders::Order;
 use crate::world::regions::{CALLERS, Cut, HOME, STANDBY, Site, World};
 use conclave_env::Clock as _;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, RngCore as _};
+use rand::{Rng as _, RngExt as _};
 use rand_chacha::ChaCha8Rng;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

@@ -26,10 +26,7 @@ impl LeaderIdsAreUsedOnce {
 
     /// The greatest id under which a node led.
     pub(crate) fn greatest(&self) -> (u64, u64) {
-        self.0
-            .last_key_value()
-            .map(|(id, _)| *id)
-            .unwrap_or_default()
+        self.0.last_key_value().map_or_default(|(id, _)| *id)
     }
 
     /// How many ids had a leader.

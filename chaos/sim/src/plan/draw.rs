@@ -6,7 +6,7 @@ use super::{
 };
 use conclave_checker::calls::worker::{Kind, kinds};
 use conclave_core::Level;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::SliceRandom as _;
 use rand_chacha::ChaCha8Rng;
 use std::time::Duration;

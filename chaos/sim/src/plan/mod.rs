@@ -26,14 +26,14 @@ pub(crate) const HEALING_WORK: Duration = Duration::from_secs(17);
 pub(crate) const SERVICE_WITHIN: Duration = Duration::from_secs(10);
 
 /// Longer than new keys may lack a backup.
-pub(crate) const MINUTES: Duration = Duration::from_secs(15 * 60);
+pub(crate) const MINUTES: Duration = Duration::from_mins(15);
 
 /// Longer than the workload's rotation period.
-pub(crate) const HOURS: Duration = Duration::from_secs(2 * 3_600);
+pub(crate) const HOURS: Duration = Duration::from_hours(2);
 
 /// Longer than the day that destructions wait. The log's time never runs backwards, so it can be ahead of a leader's
 /// clock. The clocks are wrong by three minutes together at most.
-pub(crate) const A_DAY: Duration = Duration::from_secs(86_400 + 180);
+pub(crate) const A_DAY: Duration = Duration::from_mins(24 * 60 + 3);
 
 /// Everything that a seed draws. Its `Debug` form is the first line of the trace, so a new or renamed field changes every digest.
 #[derive(Clone, Debug)]

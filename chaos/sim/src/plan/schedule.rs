@@ -2,10 +2,10 @@
 
 use super::{Plan, Profile, Stream, rng};
 use conclave_core::Level;
-use rand::Rng as _;
+use rand::RngExt as _;
 use std::time::Duration;
 
-const HOUR: Duration = Duration::from_secs(3_600);
+const HOUR: Duration = Duration::from_hours(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StoreKind {

@@ -1,7 +1,7 @@
 //! What the caller asks of a run. The seed decides all the rest.
 
 use super::{Stream, rng};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand_chacha::ChaCha8Rng;
 use std::time::Duration;
 

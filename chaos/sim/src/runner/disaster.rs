@@ -16,7 +16,7 @@ use conclave_client::v1;
 use conclave_core::{AuditSequence, State};
 use conclave_crypto::CryptoError;
 use rand::seq::{IndexedRandom as _, IteratorRandom as _};
-use rand::{Rng as _, RngCore as _};
+use rand::{Rng as _, RngExt as _};
 use rand_chacha::ChaCha8Rng;
 use std::time::Duration;
 use turmoil::Sim;
@@ -177,9 +177,7 @@ impl Run {
             machines: machines.clone(),
             backup: backup.map(|(_, it)| Vec::clone(it)),
             erased: erased.transpose()?.flatten(),
-            specs: backup
-                .map(|(it, _)| trace.with_backup_at(it.index.0))
-                .unwrap_or_default(),
+            specs: backup.map_or_default(|(it, _)| trace.with_backup_at(it.index.0)),
             survivor: survivor.disk.clone(),
             records: pieces_of_entries(entries.collect()),
             rng: rng.clone(),

@@ -5,7 +5,7 @@ use crate::world::shared::Shared;
 use crate::world::time::{EPOCH_MS, elapsed};
 use conclave_checker::calls::worker::{Now, PRINCIPALS, Worker};
 use conclave_checker::calls::{Caller, Stopwatch};
-use rand::{Rng as _, RngCore as _};
+use rand::{Rng as _, RngExt as _};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::sleep;

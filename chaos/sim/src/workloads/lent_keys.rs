@@ -11,7 +11,7 @@ use conclave_checker::requests;
 use conclave_client::{Client, ClientError, v1};
 use conclave_core::{KeyName, TimeMs};
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, RngCore as _};
+use rand::{Rng as _, RngExt as _};
 use rand_chacha::ChaCha8Rng;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;

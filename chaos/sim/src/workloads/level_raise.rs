@@ -2,7 +2,7 @@
 
 use crate::world::shared::Shared;
 use conclave_client::v1;
-use rand::RngCore as _;
+use rand::Rng as _;
 use rand_chacha::ChaCha8Rng;
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -19,7 +19,7 @@ use conclave_tls::subject_of;
 use futures::FutureExt as _;
 use futures::future::{LocalBoxFuture, join_all};
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, RngCore as _};
+use rand::{Rng as _, RngExt as _};
 use rand_chacha::ChaCha8Rng;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
@@ -234,7 +234,7 @@ impl Logins {
                 })
                 .await,
         );
-        let waiting_period = Duration::from_secs(86_400).try_into().ok();
+        let waiting_period = Duration::from_hours(24).try_into().ok();
         drop(
             admin
                 .schedule_key_destruction(v1::ScheduleKeyDestructionRequest {

@@ -9,7 +9,7 @@ use conclave_client::{Client, ClientError, v1};
 use conclave_core::NodeId;
 use conclave_core::members::{Goal, Members, Seat};
 use rand::seq::IteratorRandom as _;
-use rand::{Rng as _, RngCore as _};
+use rand::{Rng as _, RngExt as _};
 use rand_chacha::ChaCha8Rng;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -90,7 +90,7 @@ impl Operator {
                     MemberGoal::Removed
                 };
                 let too_many = voters.len().saturating_sub(3);
-                let chosen = voters.into_iter().choose_multiple(&mut self.rng, too_many);
+                let chosen = voters.into_iter().sample(&mut self.rng, too_many);
                 return self.set_goal(chosen, goal, true).await;
             }
             Act::Move => return self.move_members().await,

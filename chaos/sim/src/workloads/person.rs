@@ -12,7 +12,7 @@ use conclave_admin::{Context, Dialog, Error, Profile, Question, Settings, Topic}
 use conclave_client::Client;
 use conclave_core::ClusterId;
 use parking_lot::Mutex;
-use rand::{Rng as _, RngCore as _, SeedableRng as _};
+use rand::{Rng as _, RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use std::fs;
 use std::path::PathBuf;

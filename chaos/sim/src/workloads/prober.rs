@@ -11,7 +11,7 @@ use conclave_checker::history::{Asked, History};
 use conclave_checker::requests;
 use conclave_client::Client;
 use futures::future::{Either, join_all};
-use rand::RngCore as _;
+use rand::Rng as _;
 use rand_chacha::ChaCha8Rng;
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -13,7 +13,7 @@ use conclave_client::{Client, ClientError, v1};
 use conclave_core::KeyName;
 use futures::future::join_all;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, RngCore as _};
+use rand::{Rng as _, RngExt as _};
 use rand_chacha::ChaCha8Rng;
 use std::sync::atomic::Ordering;
 use std::time::Duration;

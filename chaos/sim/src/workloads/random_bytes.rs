@@ -3,7 +3,7 @@
 use crate::world::shared::Shared;
 use crate::world::time::elapsed;
 use conclave_checker::requests;
-use rand::{Rng as _, RngCore as _};
+use rand::{Rng as _, RngExt as _};
 use rand_chacha::ChaCha8Rng;
 use std::collections::BTreeSet;
 use std::time::Duration;

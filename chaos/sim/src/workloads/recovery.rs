@@ -22,7 +22,7 @@ use conclave_mem::{MemEntropy, MemStorage};
 use conclave_server::config::JoinFile;
 use conclave_server::restore::{Origin, Plan, Restore, RestoreError, Survivor};
 use prost::Message as _;
-use rand::RngCore as _;
+use rand::Rng as _;
 use rand::seq::IndexedRandom as _;
 use rand_chacha::ChaCha8Rng;
 use std::time::Duration;
@@ -234,12 +234,10 @@ impl Recovery {
     /// Unseals a node that has joined, and tries old messages there. `None` if a fault came in between.
     async fn decrypt(&mut self, set: &[u8]) -> Result<Option<()>> {
         self.unseal(set).await;
-        let messages: Vec<_> = self.shared.recorder.look(|it| {
-            it.messages
-                .choose_multiple(&mut self.rng, 12)
-                .cloned()
-                .collect()
-        });
+        let messages: Vec<_> = self
+            .shared
+            .recorder
+            .look(|it| it.messages.sample(&mut self.rng, 12).cloned().collect());
         let client = self.client("heir", 2);
         for message in messages {
             let opened = client

@@ -9,7 +9,7 @@ use conclave_env::{Clock as _, RemoteIdentity};
 use conclave_harness::channel;
 use conclave_proto::peer::v1::peer_service_client::PeerServiceClient;
 use conclave_proto::peer::v1::{Frame, Kind, ProposeRequest};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::SliceRandom as _;
 use rand_chacha::ChaCha8Rng;
 use serde::Serialize;
@@ -208,7 +208,7 @@ fn frame(source: u64, target: u64, kind: Kind, payload: &impl Serialize) -> Fram
         target,
         source,
         kind: kind.into(),
-        payload: postcard::to_stdvec(payload).expect("plain numbers").into(),
+        payload: postcard::to_vec(payload).expect("plain numbers").into(),
     }
 }
 

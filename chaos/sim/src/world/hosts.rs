@@ -3,7 +3,7 @@
 use super::time::EPOCH_MS;
 use crate::plan::{Plan, Stream, rng};
 use conclave_core::ClusterId;
-use rand::RngCore as _;
+use rand::Rng as _;
 use std::time::{Duration, UNIX_EPOCH};
 use turmoil::Sim;
 

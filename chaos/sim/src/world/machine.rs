@@ -21,7 +21,7 @@ use conclave_server::config::JoinFile;
 use conclave_server::{Config, Node, NodeContext};
 use conclave_storage::RocksStorage;
 use parking_lot::Mutex;
-use rand::RngCore as _;
+use rand::Rng as _;
 use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;

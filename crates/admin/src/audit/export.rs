@@ -184,9 +184,9 @@ pub fn append(path: &Path, lines: &str) -> Result<(), Error> {
             .mode(0o640)
             .open(path)?;
         // After a crash, the last line can be cut. It must not spoil the next one.
-        let (mut end, length) = ([b'\n'], file.metadata()?.len());
+        let (mut end, length) = (*b"\n", file.metadata()?.len());
         file.read_at(&mut end, length.saturating_sub(1))?;
-        let start = if end == [b'\n'] { "" } else { "\n" };
+        let start = if end == *b"\n" { "" } else { "\n" };
         file.write_all([start, lines].concat().as_bytes())?;
         file.sync_data()?;
         File::open(path.with_file_name("."))?.sync_all()

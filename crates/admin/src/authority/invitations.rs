@@ -87,7 +87,7 @@ impl Invitations {
         let plan = plan.expect("the caller has made a plan");
         let restoring = authority.ledger.restoring.clone();
         let details = restoring.and_then(|restoring| restoring.details);
-        let survivors = details.map(|details| details.survivors).unwrap_or_default();
+        let survivors = details.map_or_default(|details| details.survivors);
         for node in authority.ledger.nodes.clone() {
             let (mut terms, mut job) = node_terms(&authority.ledger, node, plan.hsm.clone());
             if let (Some((_, job)), Some(restore), true) = (&mut job, &restore, takes_over) {
@@ -209,11 +209,11 @@ pub(super) fn node_terms(
     });
     let terms = NodeTerms {
         node,
-        admins: plan.map(|plan| plan.admins.clone()).unwrap_or_default(),
+        admins: plan.map_or_default(|plan| plan.admins.clone()),
         join_file: None,
         hsm,
         backup: None,
-        settings: plan.map(|plan| plan.settings.clone()).unwrap_or_default(),
+        settings: plan.map_or_default(|plan| plan.settings.clone()),
         restore: None,
     };
     (terms, job)

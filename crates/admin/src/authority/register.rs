@@ -70,7 +70,7 @@ pub(super) fn leaving(nodes: &[&NodeCertificates]) -> BTreeSet<NodeId> {
         let ids = node.members.iter().map(leaves);
         ids.filter(|id| *id != 0).map(NodeId).collect()
     };
-    majority(nodes, named_by).map(named_by).unwrap_or_default()
+    majority(nodes, named_by).map_or_default(named_by)
 }
 
 /// Returns the settings of most nodes, for a new one. `None` if they differ, or if their version does not tell them.

@@ -177,7 +177,7 @@ impl Heartbeat {
             .loss
             .as_ref()
             .filter(|(at, _)| at.elapsed() < self.loss_shown_for);
-        request.problem = loss.map(|(_, loss)| loss.clone()).unwrap_or_default();
+        request.problem = loss.map_or_default(|(_, loss)| loss.clone());
         if let Some((task, problem)) = now.problems.first_key_value() {
             (request.failing, request.problem) = (*task <= Task::Store, problem.clone());
         }

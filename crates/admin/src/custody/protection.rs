@@ -32,10 +32,7 @@ pub async fn set_period(
 ) -> Result<v1::CustodianRequest, Error> {
     let request = v1::SetProtectionPeriodRequest {
         request_id: Vec::new(),
-        keyring: keyring
-            .as_ref()
-            .map(ToString::to_string)
-            .unwrap_or_default(),
+        keyring: keyring.as_ref().map_or_default(ToString::to_string),
         period_ms,
     };
     let request = context.client()?.set_protection_period(request).await?;

@@ -64,7 +64,7 @@ impl<'a> Inventory<'a> {
         };
         let (mut totals, mut must_move) = (Totals::default(), BTreeSet::new());
         let mut request = v1::ListKeysRequest {
-            prefix: chosen.map(|name| format!("{name}/")).unwrap_or_default(),
+            prefix: chosen.map_or_default(|name| format!("{name}/")),
             page_size: PAGE_SIZE,
             ..Default::default()
         };

@@ -112,7 +112,7 @@ impl Members<'_> {
     /// Returns those that the ledger has stored, and those that only the cluster knows.
     fn replacements(&self, authority: &Directory) -> Result<Vec<Replacing>, Error> {
         let ledger = authority.ledger_of(self.context.profile.cluster())?;
-        let mut all = ledger.map(|ledger| ledger.replacing).unwrap_or_default();
+        let mut all = ledger.map_or_default(|ledger| ledger.replacing);
         for new in &self.listed.members {
             let old = (self.listed.members.iter()).find(|old| old.node_id == new.replaces);
             if let Some(old) =

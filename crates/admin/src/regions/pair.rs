@@ -347,10 +347,7 @@ mod tests {
             let mut pair = honest.clone();
             change(&mut pair);
             let checked = check_decision(&pair, Fingerprint::from_slice(&[typed; 16]));
-            checked
-                .err()
-                .map(|error| error.to_string())
-                .unwrap_or_default()
+            checked.err().map_or_default(|error| error.to_string())
         };
         assert_eq!(refusal(2, &|_| ()), "");
         assert!(refusal(1, &|_| ()).contains("your own site"));
@@ -387,7 +384,7 @@ mod tests {
             let mut pair = merge(&["pay/a: destroyed", "pay/b: disabled"], 3);
             change(&mut pair);
             let checked = check_decision(&pair, None).err();
-            checked.map(|error| error.to_string()).unwrap_or_default()
+            checked.map_or_default(|error| error.to_string())
         };
         assert_eq!(refusal(&|_| ()), "");
         let changes: [&dyn Fn(&mut v1::Pair); 6] = [

@@ -112,9 +112,7 @@ pub(super) fn remember(
     let profile = context.profile.enrolled().filter(|_| is_enrolled);
     BeforeRestore {
         had_authority: ledger.is_some(),
-        nodes: ledger
-            .map(|ledger| ledger.nodes.clone())
-            .unwrap_or_default(),
+        nodes: ledger.map_or_default(|ledger| ledger.nodes.clone()),
         plan: ledger.and_then(|ledger| ledger.plan.clone()),
         profile: profile.and_then(|profile| {
             Some(PlannerProfile {

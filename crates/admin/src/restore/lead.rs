@@ -75,7 +75,7 @@ impl Restore {
             authority: admitter.authority.dir().to_owned(),
             invited: invited.map(|(name, _)| name).collect(),
             left,
-            survivors: details.as_ref().map(stored::survivors).unwrap_or_default(),
+            survivors: details.as_ref().map_or_default(stored::survivors),
             loss: details.map(|details| details.loss),
             practice: self.is_practice,
         })

@@ -310,11 +310,7 @@ impl Restore {
             file: origin.file.clone(),
             verifier_key: origin.source.verifier_key.clone(),
             repository_end: origin.repository_end,
-            set: origin
-                .cluster
-                .set
-                .map(|set| set.to_string())
-                .unwrap_or_default(),
+            set: origin.cluster.set.map_or_default(|set| set.to_string()),
             loss: origin.loss.clone(),
             new_nodes: plan.founders.clone(),
             old_nodes,

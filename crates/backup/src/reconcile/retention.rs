@@ -36,7 +36,7 @@ impl Retention<'_> {
             let is_ours = !abandoned
                 .iter()
                 .any(|serials| serials.contains(&backup.serial));
-            successor = Some(backup).filter(|_| is_ours).or(successor);
+            successor = is_ours.then_some(backup).or(successor);
             // A longer log is from another incarnation, and may have keys that this one lacks.
             let next =
                 next.filter(|next| backup.records <= last.records && !backup.is_later_than(next));

@@ -280,7 +280,7 @@ impl Cloud for Aws {
             .await?;
         let wrapped = original
             .wrapped_for(
-                job.public_key.map(Blob::into_inner).unwrap_or_default(),
+                job.public_key.map_or_default(Blob::into_inner),
                 method,
                 None,
             )

@@ -205,19 +205,14 @@ impl Cloud for Azure {
             state: state(it).into(),
         };
         seen.versions = all.iter().map(version).collect();
-        seen.current = seen
-            .versions
-            .last()
-            .map(|it| it.id.clone())
-            .unwrap_or_default();
+        seen.current = seen.versions.last().map_or_default(|it| it.id.clone());
         // Azure refuses to show a disabled key.
         if seen.algorithm.is_empty() && seen.state() == RemoteState::Enabled {
             seen.algorithm = self
                 .get(name)
                 .await?
                 .kty
-                .map(|it| it.to_string())
-                .unwrap_or_default();
+                .map_or_default(|it| it.to_string());
         }
         Ok(Some(seen))
     }

@@ -344,8 +344,7 @@ fn sighting(it: &CryptoKey, listed: Sighting) -> Sighting {
         current: it
             .primary
             .as_ref()
-            .map(|it| last_part(&it.name).to_owned())
-            .unwrap_or_default(),
+            .map_or_default(|it| last_part(&it.name).to_owned()),
         rotates: it.next_rotation_time.is_some(),
         created_at: it.create_time.map(|it| time(it.seconds())),
         ..listed

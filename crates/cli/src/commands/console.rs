@@ -160,10 +160,7 @@ async fn enrol(session: &Session) -> Result<(), CliError> {
 async fn list(principal: Option<String>, session: &Session) -> Result<(), CliError> {
     let (client, mut all) = (session.client()?, Vec::<v1::Passkey>::new());
     loop {
-        let after = all
-            .last()
-            .map(|it| it.principal.clone())
-            .unwrap_or_default();
+        let after = all.last().map_or_default(|it| it.principal.clone());
         let page = client
             .list_passkeys(v1::ListPasskeysRequest {
                 principal: principal.clone().unwrap_or_default(),

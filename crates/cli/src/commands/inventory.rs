@@ -89,8 +89,7 @@ fn text(item: &Item) -> String {
         item.state,
         item.target
             .as_ref()
-            .map(|target| format!("{target}:"))
-            .unwrap_or_default(),
+            .map_or_default(|target| format!("{target}:")),
         item.name,
         callers.collect::<Vec<_>>().join(",")
     );

@@ -101,7 +101,7 @@ pub(crate) async fn decrypt(
         key: args.which.key,
         version: args.which.version.unwrap_or(0),
         ciphertext: read(args.input.as_deref(), session).await?,
-        label: args.oaep_label.map(String::into_bytes).unwrap_or_default(),
+        label: args.oaep_label.map_or_default(String::into_bytes),
         oaep_hash: 0,
     };
     let opened = session.client()?.asymmetric_decrypt(request).await?;

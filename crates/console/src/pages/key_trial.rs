@@ -215,7 +215,7 @@ impl Call<'_> {
             Kind::Mac => ("mac", "Make the code", "Code, in base64", "Verify"),
             Kind::Signature => ("signature", "Sign", "Signature, in base64", "Verify"),
         };
-        let version = Some(trial.version.to_string()).filter(|_| trial.version > 0);
+        let version = (trial.version > 0).then(|| trial.version.to_string());
         let main = html! {
             h1 { "Try " (frame::key_link(name)) ". " em { "This is a real use, and the audit log records it." } }
             (said)

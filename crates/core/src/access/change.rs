@@ -63,11 +63,7 @@ impl RulesChange {
 
     pub(crate) fn describe(&self) -> Descriptor<'_> {
         let verb = if self.add.is_empty() { "remove" } else { "add" };
-        let first = self
-            .rules()
-            .next()
-            .map(ToString::to_string)
-            .unwrap_or_default();
+        let first = self.rules().next().map_or_default(ToString::to_string);
         let detail = match self.rules().skip(1).count() {
             0 => format!("{verb} `{first}`"),
             more => format!("{verb} `{first}`, and change {more} more"),

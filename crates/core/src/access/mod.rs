@@ -252,7 +252,7 @@ impl Access {
     /// The last change of the rules that reach a keyring. The rules of other keyrings do not count, so a tenant who often changes
     /// rules does not disturb other tenants.
     pub fn revision_on(&self, keyring: &str) -> Revision {
-        let of_home = self.home().map(|it| it.changed).unwrap_or_default();
+        let of_home = self.home().map_or_default(|it| it.changed);
         self.above
             .changed
             .max(self.own(keyring).changed)

@@ -151,7 +151,7 @@ impl Keys {
         let of = target.cloned().or_else(earlier);
         let note = self.key_note(access, of.as_ref().unwrap_or(alias), None);
         Note {
-            key: of.as_ref().map(ToString::to_string).unwrap_or_default(),
+            key: of.as_ref().map_or_default(ToString::to_string),
             alias: alias.to_string(),
             ..note
         }

@@ -245,7 +245,7 @@ impl Keys {
                 &mut version.destruction,
                 ours.and_then(|it| it.destruction.as_deref()),
             );
-            version.usage = ours.map(|it| it.usage).unwrap_or_default();
+            version.usage = ours.map_or_default(|it| it.usage);
             if let Some(ours) = ours.filter(|_| version.wrapped.is_some()) {
                 version.wrapped.clone_from(&ours.wrapped);
             }

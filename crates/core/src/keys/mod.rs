@@ -193,9 +193,7 @@ impl Keys {
         let info = self.by_name.get(name).map(|key| &key.info);
         Note {
             key: name.to_string(),
-            key_id: info
-                .map(|info| info.id.as_bytes().to_vec())
-                .unwrap_or_default(),
+            key_id: info.map_or_default(|info| info.id.as_bytes().to_vec()),
             version: version.map_or(0, |number| number.0),
             key_revision: info.map_or(0, |info| info.revision.0),
             access_revision: access.revision_on(name.keyring_str()).0,

@@ -88,9 +88,7 @@ impl MemberChange {
                     (false, true) => "tiebreaker",
                     (false, false) => "voter",
                 };
-                let old = replaces
-                    .map(|old| format!(", replaces node {old}"))
-                    .unwrap_or_default();
+                let old = replaces.map_or_default(|old| format!(", replaces node {old}"));
                 of(
                     Op::AddMember,
                     Permission::ManageMembers,

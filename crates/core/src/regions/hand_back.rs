@@ -86,5 +86,5 @@ pub(crate) fn kept_items(
             requests.push(vec![piece]);
         }
     }
-    (requests, Some(page.cursor).filter(|_| !is_last))
+    (requests, (!is_last).then_some(page.cursor))
 }

@@ -287,10 +287,10 @@ impl Home {
         let (keys, partner) = (self.credential_keys.as_ref(), self.later.partner.as_ref());
         Request {
             later: Later(RequestFields {
-                credential_keys: keys.map(|it| it.id).unwrap_or_default(),
-                origin_of_keys: keys.map(|it| it.later.origin).unwrap_or_default(),
+                credential_keys: keys.map_or_default(|it| it.id),
+                origin_of_keys: keys.map_or_default(|it| it.later.origin),
                 epoch: self.later.epoch,
-                other: self.other.as_deref().map(codec::digest).unwrap_or_default(),
+                other: self.other.as_deref().map_or_default(codec::digest),
                 pair: partner.map(|it| (it.id, it.epoch)),
                 ..RequestFields::default()
             }),

@@ -116,8 +116,7 @@ impl Regions {
         ended.peek()?;
         let mut percents = self
             .reserved_on(now)
-            .map(|it| it.percents.clone())
-            .unwrap_or_default();
+            .map_or_default(|it| it.percents.clone());
         percents.extend(
             ended.map(|(keyring, _)| ((name.clone(), keyring.clone()), link.quota_percent)),
         );

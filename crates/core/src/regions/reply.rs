@@ -57,7 +57,7 @@ impl Regions {
 
     pub(super) fn digest_of_other(&self, link: &Link) -> [u8; 16] {
         let other = self.other_site(link);
-        other.map(|it| codec::digest(&it)).unwrap_or_default()
+        other.map_or_default(|it| codec::digest(&it))
     }
 
     fn other_site(&self, link: &Link) -> Option<OtherSite> {

@@ -34,7 +34,7 @@ impl State {
         let is_in_pair = partner.is_some() && (merges || !home.has_taken_over);
         (claims || is_in_pair || own.is_some()).then(|| Announcement {
             claim: claims.then_some(claim),
-            web: partner.map(|it| it.own_web.clone()).unwrap_or_default(),
+            web: partner.map_or_default(|it| it.own_web.clone()),
             site: proposal.map(|it| it.ours.clone()),
             approved: proposal.filter(|it| it.is_approved).and_then(Proposal::id),
             ..Announcement::default()
@@ -51,7 +51,7 @@ impl State {
         Answer {
             pair: self.regions.partner_with(known).map(|it| it.id),
             site: (self.pair_proposal().filter(is_its)).map(|it| it.ours.clone()),
-            contact: home.map(|it| it.contact.digest()).unwrap_or_default(),
+            contact: home.map_or_default(|it| it.contact.digest()),
             later: Later::default(),
         }
     }
@@ -202,7 +202,7 @@ impl State {
     fn site_fields(&self) -> SiteFields {
         let split = self.shared.base.split();
         SiteFields {
-            awaited: split.map(|it| it.awaited.clone()).unwrap_or_default(),
+            awaited: split.map_or_default(|it| it.awaited.clone()),
             ..SiteFields::default()
         }
     }

@@ -87,7 +87,7 @@ impl State {
 
     fn whole_of(&self, keyring: &KeyringName) -> Revision {
         let position = self.regions.home().and_then(|it| it.keyrings.get(keyring));
-        position.map(|it| it.whole).unwrap_or_default()
+        position.map_or_default(|it| it.whole)
     }
 
     fn rule_range(&self, keyring: Option<&KeyringName>, from: Option<&Rule>) -> RuleRange {

@@ -228,7 +228,7 @@ impl State {
 
     fn abilities_of(&self, site: ClusterId) -> Abilities<'_> {
         let card = self.custodians.hsm_keks().sites.get(&site);
-        let keks = card.map(HsmCard::keks).unwrap_or_default();
+        let keks = card.map_or_default(HsmCard::keks);
         Abilities { keks, card }
     }
 

@@ -154,8 +154,7 @@ impl State {
             keyring: self
                 .targets(&write.change.describe())
                 .first()
-                .map(|it| it.keyring.to_owned())
-                .unwrap_or_default(),
+                .map_or_default(|it| it.keyring.to_owned()),
             // The record of this write has the caller's request id. The record of the change itself gets another one.
             write: Write {
                 request: RequestId(codec::digest(&(id, write.request))),
@@ -364,11 +363,7 @@ impl State {
                 .keys
                 .revision_of(alias)
                 .max(self.keys.revision_of(key.unwrap_or(alias))),
-            About::DataKey(id) => self
-                .keys
-                .data_key(id)
-                .map(|it| it.revision)
-                .unwrap_or_default(),
+            About::DataKey(id) => self.keys.data_key(id).map_or_default(|it| it.revision),
         }
     }
 }

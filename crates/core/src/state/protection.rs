@@ -133,8 +133,7 @@ impl State {
                 fingerprint: material
                     .later
                     .import
-                    .map(|marks| marks.fingerprint)
-                    .unwrap_or_default(),
+                    .map_or_default(|marks| marks.fingerprint),
             });
         }
         if let Change::Region(step) = change
@@ -240,7 +239,7 @@ impl State {
             period_ms,
         };
         let note = Note {
-            keyring: keyring.map(KeyringName::to_string).unwrap_or_default(),
+            keyring: keyring.map_or_default(KeyringName::to_string),
             due_ms: period_ms.map_or(0, |ms| entry.time.plus(ms).0),
             ..Note::of(decision.to_string())
         };

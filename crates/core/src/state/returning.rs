@@ -111,7 +111,7 @@ impl State {
         self.begin_split((entry, TimeMs(0)), Basis::Unknown, keyrings, awaited);
         if let Some(mut split) = self.shared.base.split().cloned() {
             let signed = ours.later.difference.as_ref();
-            split.erasures = signed.map(Summary::erasures).unwrap_or_default();
+            split.erasures = signed.map_or_default(Summary::erasures);
             self.shared.base.put_split(&mut self.shared.rows, split);
         }
         terms.retain(|keyring, _: &mut ShareTerms| self.can_share(keyring));

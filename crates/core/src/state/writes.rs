@@ -257,7 +257,7 @@ impl State {
             count,
             outcome: outcome.into(),
             reason: reason.to_owned(),
-            personal_data_hash: hash.map(Vec::from).unwrap_or_default(),
+            personal_data_hash: hash.map_or_default(Vec::from),
             ..AuditRecord::default()
         };
         let record = self.shared.record(entry, note, cause);

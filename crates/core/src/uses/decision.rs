@@ -40,7 +40,7 @@ impl UsePermit<'_> {
 
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum Denial {
-    #[error("{why}{}", .keyring.as_ref().map(|it| format!(" (keyring {it})")).unwrap_or_default())]
+    #[error("{why}{}", .keyring.as_ref().map_or_default(|it| format!(" (keyring {it})")))]
     Permission {
         why: Forbidden,
         keyring: Option<KeyringName>,

@@ -106,7 +106,7 @@ mod tests {
         let id = it.key.as_ref().and_then(|used| used.id);
         let alias = |used: &Option<UsedKey>| {
             let alias = used.as_ref().and_then(|it| it.alias.as_ref());
-            alias.map(ToString::to_string).unwrap_or_default()
+            alias.map_or_default(ToString::to_string)
         };
         AuditRecord {
             sequence,
@@ -118,7 +118,7 @@ mod tests {
             authentication: "mtls".to_owned(),
             operation: it.operation.as_str().to_owned(),
             key: name(&it.key).unwrap_or_default(),
-            key_id: id.map(|id| id.as_bytes().to_vec()).unwrap_or_default(),
+            key_id: id.map_or_default(|id| id.as_bytes().to_vec()),
             version: version(&it.key).map_or(0, |version| version.0),
             count: it.count,
             outcome: outcome.into(),
@@ -134,15 +134,14 @@ mod tests {
             data_key_id: it
                 .data_key
                 .as_ref()
-                .map(|it| it.id().as_bytes().to_vec())
-                .unwrap_or_default(),
+                .map_or_default(|it| it.id().as_bytes().to_vec()),
             alias: alias(&it.key),
             destination_alias: alias(&it.destination),
             destruction_revision: 0,
             aad_replaced: it.aad_replaced,
             credential_id: it.authentication.id().to_vec(),
             created_key: None,
-            exported_to: it.exported_to.map(Vec::from).unwrap_or_default(),
+            exported_to: it.exported_to.map_or_default(Vec::from),
             personal_data_hash: personal_data_hash.to_vec(),
             forgotten_records: Vec::new(),
             ..AuditRecord::default()

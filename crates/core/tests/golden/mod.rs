@@ -69,7 +69,7 @@ fn a_move_and_the_seat_that_it_leaves_are_written_as_before() {
         ("move-members".to_owned(), command.encode()),
         (
             "moved".to_owned(),
-            postcard::to_allocvec(&moved).expect("plain data"),
+            postcard::to_vec(&moved).expect("plain data"),
         ),
     ];
     assert_eq!(

@@ -121,7 +121,7 @@ fn a_disabled_key_without_a_way_back_is_refused() {
         let row = rows.get_mut(&(Table::Keys, vec![1; 16])).unwrap();
         let mut info: KeyInfo = postcard::from_bytes(&row[1..]).unwrap();
         (info.state, info.activate_at) = (KeyState::Disabled, None);
-        *row = postcard::to_extend(&info, vec![FORMAT]).unwrap();
+        *row = postcard::to_vec(&(FORMAT, info)).unwrap();
     };
     assert_eq!(refused(disable), Table::Keys);
 }
@@ -132,7 +132,7 @@ fn keys_whose_names_differ_in_case_are_refused() {
         let row = rows.get_mut(&(Table::Keys, vec![2; 16])).unwrap();
         let mut info: KeyInfo = postcard::from_bytes(&row[1..]).unwrap();
         info.name = key("a/K");
-        *row = postcard::to_extend(&info, vec![FORMAT]).unwrap();
+        *row = postcard::to_vec(&(FORMAT, info)).unwrap();
     };
     assert_eq!(refused(rename), Table::Keys);
 }
@@ -148,7 +148,7 @@ fn data_key_under_nothing(rows: &mut Rows) {
         revision: conclave_core::Revision(1),
         later: Later::default(),
     };
-    let row = postcard::to_extend(&data_key, vec![FORMAT]).expect("it can be written");
+    let row = postcard::to_vec(&(FORMAT, data_key)).expect("it can be written");
     rows.insert((Table::DataKeys, vec![1; 16]), row);
 }
 
@@ -160,7 +160,7 @@ fn alias(rows: &mut Rows, name: &str, target: u8) {
         revision: conclave_core::Revision(1),
         later: Later::default(),
     };
-    let row = postcard::to_extend(&alias, vec![FORMAT]).expect("it can be written");
+    let row = postcard::to_vec(&(FORMAT, alias)).expect("it can be written");
     rows.insert((Table::Aliases, name.as_bytes().to_vec()), row);
 }
 

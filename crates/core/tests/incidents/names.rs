@@ -60,7 +60,7 @@ proptest! {
     /// Names are never normalised. The constructor and the decoder accept a name unchanged, or refuse it.
     #[test]
     fn name_normalised_into_a_privileged_one(text in "\\PC{0,70}|[a-zA-Z0-9./_* %-]{0,70}") {
-        let bytes = postcard::to_stdvec(&text).unwrap();
+        let bytes = postcard::to_vec(&text).unwrap();
         if let Ok(name) = PrincipalName::new(&text) {
             prop_assert_eq!(name.as_str(), &text);
             prop_assert!(text.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit()
@@ -111,7 +111,7 @@ fn authorised_before_made_canonical() {
     ];
     for spelling in spellings {
         assert!(KeyName::new(spelling).is_err(), "{spelling:?}");
-        let bytes = postcard::to_stdvec(spelling).unwrap();
+        let bytes = postcard::to_vec(spelling).unwrap();
         assert!(
             postcard::from_bytes::<KeyName>(&bytes).is_err(),
             "decoded {spelling:?}"
@@ -253,7 +253,7 @@ fn quota_evaded_by_encoding() {
     assert!(many(limits::PAIRS_MAX).is_ok() && many(limits::PAIRS_MAX + 1).is_err());
     // The decoder has the limits of a key's labels, which are the largest, so no command can avoid them.
     let big = BTreeMap::from([("n".to_owned(), "v".repeat(limits::KEY_LABELS_BYTES_MAX))]);
-    assert!(postcard::from_bytes::<Pairs>(&postcard::to_stdvec(&big).unwrap()).is_err());
+    assert!(postcard::from_bytes::<Pairs>(&postcard::to_vec(&big).unwrap()).is_err());
     // A number that is encoded with more bytes than necessary gives the same command, or an error.
     let command = Command {
         node: NodeId(1),

@@ -25,7 +25,7 @@ pub(crate) fn replay(
     rows.sort_by(|a, b| (a.table.name(), &a.key).cmp(&(b.table.name(), &b.key)));
     rows.dedup_by(|a, b| (a.table, &a.key) == (b.table, &b.key));
     let written = rows.iter().map(|it| (it.table.name(), &it.key, &it.value));
-    let all = postcard::to_stdvec(&(outcome.encode(), written.collect::<Vec<_>>()));
+    let all = postcard::to_vec(&(outcome.encode(), written.collect::<Vec<_>>()));
     let digest = hex::encode(&sha256(&all.expect("plain data"))[..8]);
     (outcome, rows, digest)
 }

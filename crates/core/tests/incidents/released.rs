@@ -30,7 +30,7 @@ fn check(file: &Path) {
         assert_eq!(command.encode(), bytes, "{at} now has other bytes");
         if let Body::Write(write) = &command.body {
             // The first byte is the number of the variant.
-            changes.insert(postcard::to_stdvec(&write.change).expect("plain data")[0]);
+            changes.insert(postcard::to_vec(&write.change).expect("plain data")[0]);
         }
         states.truncate(place.parse::<usize>().expect("a number") + 1);
         let mut state = states.last().expect("the empty state stays").clone();

@@ -5,7 +5,7 @@ use conclave_core::limits::GOALS_PER_UPDATE_MAX;
 use conclave_core::{Change, ExpectedKey, Goal, KeyState, KeyUpdate, Revision, VersionNumber};
 
 fn disabling(versions: impl IntoIterator<Item = u32>) -> KeyUpdate {
-    let goal = |it| (Some(VersionNumber(it)).filter(|_| it > 0), Goal::Disabled);
+    let goal = |it| ((it > 0).then_some(VersionNumber(it)), Goal::Disabled);
     KeyUpdate {
         goals: versions.into_iter().map(goal).collect(),
         ..KeyUpdate::new(key("a/k"), ExpectedKey::default())

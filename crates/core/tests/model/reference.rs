@@ -162,7 +162,7 @@ pub(crate) fn key_class(state: KeyState, primary: u32, versions: &[KeyState]) ->
 impl Model {
     /// The current set of shares. Before the first ceremony, the set that the first ceremony makes.
     pub(crate) fn set(&self) -> SetId {
-        self.custody.as_ref().map(|it| it.set).unwrap_or_default()
+        self.custody.as_ref().map_or_default(|it| it.set)
     }
 
     pub(crate) fn holds(&self, principal: &str, roles: &[Role], keyring: Option<&str>) -> bool {

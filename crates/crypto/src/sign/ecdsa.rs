@@ -15,7 +15,8 @@ const RAW: CryptoError = CryptoError::SignatureForm {
 /// Does not check that r and s are below the curve's order, because verification does that.
 pub fn der_to_raw(kind: SigningKind, der: &[u8]) -> Result<Vec<u8>, CryptoError> {
     let width = width(kind)?;
-    let numbers = <[UintRef<'_>; 2]>::from_der(der).map_err(|_| DER)?;
+    let numbers = Vec::<UintRef<'_>>::from_der(der).map_err(|_| DER)?;
+    let numbers: [_; 2] = numbers.try_into().map_err(|_| DER)?;
     let mut raw = Vec::with_capacity(width.saturating_mul(2));
     for number in numbers {
         let magnitude = not_zero(number).ok_or(DER)?.as_bytes();

@@ -6,7 +6,7 @@ use std::time::Duration;
 /// Ours. The longest valid request is a re-encryption with two contexts of 8 KiB.
 pub const BODY_BYTES_MAX: usize = 64 * 1024;
 /// How far the time of a signature may be from the node's time, in both directions.
-pub const CLOCK_SKEW_MAX: Duration = Duration::from_secs(5 * 60);
+pub const CLOCK_SKEW_MAX: Duration = Duration::from_mins(5);
 /// Ours. Bounds the work for a stranger, together with the node's limit for all headers.
 pub const AUTHORIZATION_BYTES_MAX: usize = 2048;
 /// A region is a label of a host name.

@@ -199,6 +199,7 @@ fn remedy_in_json(reason: &str, code: Code) -> &'static str {
     }
 }
 
+#[expect(clippy::unnecessary_box_returns, reason = "an error is to be small")]
 fn refusal_of_head(status: StatusCode, code: Code, message: &str) -> Box<Answer> {
     let mut answer = refusal(&invalid_request(code, message));
     *answer.status_mut() = status;

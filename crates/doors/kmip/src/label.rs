@@ -62,10 +62,7 @@ pub(crate) fn with_room(
 pub(crate) fn write(attribute: &Attribute) -> (String, String) {
     let (value, index) = (attribute.value.item(), attribute.index);
     if attribute.is(Tag::Name) {
-        let name = value
-            .get(Tag::NameValue)
-            .map(Item::text)
-            .unwrap_or_default();
+        let name = value.get(Tag::NameValue).map_or_default(Item::text);
         let kind = value.get(Tag::NameType).map_or(0, Item::number);
         return (format!("{NAME}{name}"), format!("{index},{kind}"));
     }

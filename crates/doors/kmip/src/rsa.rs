@@ -1,10 +1,10 @@
 //! The forms of RSA keys: PKCS#1, PKCS#8, X.509, and the bare numbers. Nothing here judges whether a key is valid.
 
 use crate::call::Secret;
-use der::asn1::{BitStringRef, UintRef};
+use der::asn1::{BitStringRef, OctetStringRef, UintRef};
 use der::{Decode as _, Encode};
 use pkcs1::{ALGORITHM_ID, ALGORITHM_OID};
-use pkcs8::PrivateKeyInfo;
+use pkcs8::PrivateKeyInfoRef;
 use spki::SubjectPublicKeyInfoRef;
 use zeroize::Zeroizing;
 
@@ -16,14 +16,17 @@ pub(crate) fn pkcs1(key: &[u8]) -> Option<&[u8]> {
             .as_bytes()
             .filter(|_| info.algorithm.oid == ALGORITHM_OID);
     }
-    if let Ok(info) = PrivateKeyInfo::from_der(key) {
-        return (info.algorithm.oid == ALGORITHM_OID).then_some(info.private_key);
+    if let Ok(info) = PrivateKeyInfoRef::from_der(key) {
+        return (info.algorithm.oid == ALGORITHM_OID).then_some(info.private_key.as_bytes());
     }
     numbers(key).map(|_| key)
 }
 
 pub(crate) fn pkcs8(key: &[u8]) -> Option<Secret> {
-    encode(&PrivateKeyInfo::new(ALGORITHM_ID, pkcs1(key)?))
+    encode(&PrivateKeyInfoRef::new(
+        ALGORITHM_ID,
+        OctetStringRef::new(pkcs1(key)?).ok()?,
+    ))
 }
 
 pub(crate) fn x509(key: &[u8]) -> Option<Secret> {

@@ -361,7 +361,7 @@ impl<'a> Item<'a> {
 
     /// Empty if the field is missing.
     pub(crate) fn bytes_of(self, tag: Tag) -> &'a [u8] {
-        self.get(tag).map(Self::bytes).unwrap_or_default()
+        self.get(tag).map_or_default(Self::bytes)
     }
 
     pub(crate) fn says(self, tag: Tag) -> bool {
@@ -382,9 +382,7 @@ impl<'a> Item<'a> {
 
     pub(crate) fn choice<E: Enumeration>(self) -> Result<E> {
         E::of(self.number()).ok_or_else(|| {
-            let name = Tag::of(self.tag())
-                .map(|it| it.to_string())
-                .unwrap_or_default();
+            let name = Tag::of(self.tag()).map_or_default(|it| it.to_string());
             E::UNKNOWN.because(format!(
                 "Conclave has no {name} {:#X}: choose one of {:?}",
                 self.number(),

@@ -57,8 +57,7 @@ pub(crate) fn complete(coming: &mut Use, body: &[u8], error: &DoorError) {
         let context = item.bytes("context", BINDING_BYTES_MAX).ok().flatten();
         context
             .filter(|_| is_bound)
-            .map(|context| hashed(&context))
-            .unwrap_or_default()
+            .map_or_default(|context| hashed(&context))
     };
     coming.contexts = match params.peek("batch_input").and_then(RawJson::elements) {
         Some(items) => items

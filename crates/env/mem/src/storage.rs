@@ -232,11 +232,7 @@ impl MemStorage {
     /// The batches since the last call, in order.
     pub fn take_journal(&self) -> Vec<Written> {
         let mut state = self.machine.state.lock();
-        state
-            .journal
-            .as_mut()
-            .map(std::mem::take)
-            .unwrap_or_default()
+        state.journal.as_mut().map_or_default(std::mem::take)
     }
 
     pub fn installs(&self) -> u64 {
@@ -273,7 +269,7 @@ impl MemStorage {
     pub fn rows(&self, database: &str, table: &str) -> Vec<conclave_env::store::Row> {
         let state = self.machine.state.lock();
         let disk = state.disks.get(database);
-        disk.map(|disk| disk.rows(table)).unwrap_or_default()
+        disk.map_or_default(|disk| disk.rows(table))
     }
 
     /// Searches the names and values of all rows, and all checkpoints, for these bytes. Also finds data that is not durable.

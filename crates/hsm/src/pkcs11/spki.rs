@@ -59,7 +59,7 @@ pub(super) fn parse_point(curve: Curve, attribute: &[u8]) -> Option<&[u8]> {
     if curve.is_point(attribute) {
         return Some(attribute);
     }
-    let content = OctetStringRef::from_der(attribute).ok()?.as_bytes();
+    let content = <&OctetStringRef>::from_der(attribute).ok()?.as_bytes();
     curve.is_point(content).then_some(content)
 }
 
@@ -104,7 +104,12 @@ pub(super) fn modulus_of(info: &[u8]) -> Option<&[u8]> {
         .ok()?
         .subject_public_key
         .as_bytes()?;
-    Some(RsaPublicKey::from_der(key).ok()?.modulus.as_bytes())
+    Some(
+        RsaPublicKey::<UintRef<'_>>::from_der(key)
+            .ok()?
+            .modulus
+            .as_bytes(),
+    )
 }
 
 fn strip_zeros(number: &[u8]) -> &[u8] {

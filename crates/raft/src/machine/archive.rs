@@ -150,7 +150,9 @@ impl Machine {
                 .map(|it| leaf_hash(it))
                 .collect();
             let found = hashes
-                .chunks_exact(TILE_LEAVES)
+                .as_chunks::<TILE_LEAVES>()
+                .0
+                .iter()
                 .map(|it| root_over(it.to_vec()));
             if !found.eq(roots.iter().copied()) || archive.hashes(0, tiles)? != hashes {
                 return Err(changed(first));

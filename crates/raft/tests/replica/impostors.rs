@@ -27,7 +27,7 @@ pub(crate) fn frame_to(target: u64, source: u64, kind: Kind, payload: &impl Seri
         target,
         source,
         kind: kind.into(),
-        payload: postcard::to_stdvec(payload).unwrap().into(),
+        payload: postcard::to_vec(payload).unwrap().into(),
     }
 }
 

@@ -44,7 +44,7 @@ where
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         let Self { context, inner } = self.clone();
         let remote = request.extensions().get::<Remote>();
-        let address = remote.map(|it| it.address.clone()).unwrap_or_default();
+        let address = remote.map_or_default(|it| it.address.clone());
         Box::pin(async move {
             let turn = match context.strangers_turn(&address, false).await {
                 Ok(turn) => turn,

@@ -350,6 +350,6 @@ mod tests {
         let asked = asked_time(&metadata);
         assert_eq!(asked, Some(Duration::from_millis(100)));
         assert_eq!(allowed_time(asked), Duration::from_millis(90));
-        assert!(allowed_time(Some(Duration::from_secs(9 * 3_600))) < DEADLINE_MAX);
+        assert!(allowed_time(Some(Duration::from_hours(9))) < DEADLINE_MAX);
     }
 }

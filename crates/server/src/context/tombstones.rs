@@ -40,7 +40,7 @@ impl NodeContext {
                 // The name may have been released through another node.
                 Box::pin(self.catch_up(&replica, caller.deadline)).await?;
                 let key = replica.tombstone_like(name)?;
-                return Ok(key.as_ref().map(tombstones::encode).unwrap_or_default());
+                return Ok(key.as_ref().map_or_default(tombstones::encode));
             }
         }
         Ok(Vec::new())

@@ -47,7 +47,7 @@ pub(super) fn key_spec(asked: wire::CreateKeyRequest) -> Result<KeySpec, Service
         pre_active: asked.pre_active || asked.activate_at.is_some(),
         activate_at: asked.activate_at.map(time).transpose()?,
         rotate_every: asked.rotation_period.map(rotation_period).transpose()?,
-        rewrap: asked.rewrap_policy.map(rewrap_policy).unwrap_or_default(),
+        rewrap: asked.rewrap_policy.map_or_default(rewrap_policy),
         exportable: asked.exportable,
         later: Later(SpecFields {
             origin: origin(asked.origin)?,

@@ -346,10 +346,7 @@ impl Errand<'_> {
             request: caller.request,
             attempt: caller.attempt,
             timeout_ms: u64::try_from(left.as_millis()).unwrap_or(u64::MAX),
-            traceparent: caller
-                .traceparent
-                .map(|it| it.to_string())
-                .unwrap_or_default(),
+            traceparent: caller.traceparent.map_or_default(|it| it.to_string()),
             waits_for_regions: caller.waits_for_regions,
             topic: topic.clone(),
             unchanged_since: route.unchanged_since.unwrap_or_default(),

@@ -52,7 +52,7 @@ pub(crate) fn read_name(
 /// The token of a page that begins after a name; empty without a name.
 pub(crate) fn of_name(list: [u8; DIGEST_BYTES], name: Option<&KeyName>) -> String {
     let token = |name: &KeyName| write(list, name.as_str().as_bytes());
-    name.map(token).unwrap_or_default()
+    name.map_or_default(token)
 }
 
 #[cfg(test)]

@@ -115,7 +115,7 @@ impl Tracer {
         let attributes = key.map(|it| attribute("conclave.key", it));
         whole["attributes"] = attributes.chain(trace.attributes.iter().cloned()).collect();
         whole["kind"] = KIND_SERVER.into();
-        whole["parentSpanId"] = trace.parent.map(hex::encode).unwrap_or_default().into();
+        whole["parentSpanId"] = trace.parent.map_or_default(hex::encode).into();
         if let Some(reason) = reason {
             whole["status"] = json!({ "code": STATUS_ERROR, "message": reason });
         }

@@ -399,7 +399,7 @@ async fn a_job_that_has_ended_does_not_come_back() {
     world.stop().await;
     let mut forged: conclave_core::ImportJob = postcard::from_bytes(&value[1..]).unwrap();
     forged.expires_at.0 += 7 * DAY_MS;
-    let forged = postcard::to_extend(&forged, value[..1].to_vec()).unwrap();
+    let forged = postcard::to_vec(&(value[0], forged)).unwrap();
     world.change_state(|batch| batch.put("imports", row, forged));
     world.run_unsealed().await;
     let target = new_key(KEY, wire::Algorithm::HmacSha256);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tonic::Request;
 
 /// Longer than any test.
-const STUCK: Duration = Duration::from_secs(3_600);
+const STUCK: Duration = Duration::from_hours(1);
 
 async fn is_sealed(world: &World) -> bool {
     world.custody_status().await.state == i32::from(wire::SealState::Sealed)

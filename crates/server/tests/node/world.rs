@@ -102,8 +102,7 @@ pub(crate) fn reason(status: &Status) -> String {
     status
         .get_error_details()
         .error_info()
-        .map(|info| info.reason.clone())
-        .unwrap_or_default()
+        .map_or_default(|info| info.reason.clone())
 }
 
 /// Returns the error's text.

@@ -50,6 +50,7 @@ fn stranger(ca: &Authority, with: Option<&Issued>) -> Arc<ClientConfig> {
 }
 
 /// Offers only P-256. Every build accepts it, so no node asks for a second greeting.
+#[expect(deprecated, reason = "it is to lack the post-quantum group")]
 pub(crate) fn classical() -> CryptoProvider {
     CryptoProvider {
         kx_groups: vec![rustls::crypto::ring::kx_group::SECP256R1],

@@ -3,7 +3,7 @@
 use super::{BATCH_COUNT, BATCH_ITEM};
 use conclave_door_kmip::ttlv::{Item, Kind};
 use libfuzzer_sys::fuzzer_mutate;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
 const TAGS: std::ops::RangeInclusive<u32> = 0x42_0001..=0x42_0176;

@@ -11,7 +11,7 @@ use crate::history::{Asked, CallId, History, MessageId, Recorder};
 use crate::named::{NEW, keyring_of, purpose_of};
 use conclave_core::{Purpose, Transition};
 use futures::future::{join, join_all};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use rand_chacha::ChaCha8Rng;
 use std::collections::BTreeMap;
@@ -334,10 +334,7 @@ impl Worker {
             same.map(|(place, _)| MessageId(place)).collect::<Vec<_>>()
         });
         let count = self.rng.random_range(2..=12);
-        let mut messages: Vec<_> = same
-            .choose_multiple(&mut self.rng, count)
-            .copied()
-            .collect();
+        let mut messages: Vec<_> = same.sample(&mut self.rng, count).copied().collect();
         // Each key gets one group, and so one record for each version.
         (self.recorder).look(|history| messages.sort_by_key(|it| &history.messages[it.0].key));
         (messages.len() > 1).then_some(Asked::Decrypt { messages })

@@ -2,7 +2,7 @@
 
 use super::Injector;
 use conclave_env::StoreError;
-use rand::Rng as _;
+use rand::RngExt as _;
 use std::time::Duration;
 
 impl Injector<'_> {

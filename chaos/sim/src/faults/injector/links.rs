@@ -2,7 +2,7 @@
 
 use super::{Injector, place};
 use crate::world::links::Wrong;
-use rand::Rng as _;
+use rand::RngExt as _;
 use std::time::Duration;
 
 impl Injector<'_> {

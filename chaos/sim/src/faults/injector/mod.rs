@@ -11,7 +11,7 @@ use crate::world::links::Links;
 use crate::world::machine::Machine;
 use crate::world::shared::Shared;
 use processes::Down;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand_chacha::ChaCha8Rng;
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -4,7 +4,7 @@ use super::{Injector, place};
 use crate::world::hosts::host;
 use crate::world::orders::Order;
 use conclave_mem::Cut;
-use rand::{Rng as _, RngCore as _};
+use rand::{Rng as _, RngExt as _};
 use std::time::Duration;
 
 /// A node that has not stopped after this time is killed.

@@ -5,7 +5,7 @@ use crate::faults::injector::Injector;
 use std::time::Duration;
 
 /// The simulation begins in 2001, so the clock never shows a time before 1970.
-const ERROR_MAX: Duration = Duration::from_secs(30 * 365 * 86_400);
+const ERROR_MAX: Duration = Duration::from_hours(30 * 365 * 24);
 
 #[derive(Default)]
 pub(super) struct ClockFar;

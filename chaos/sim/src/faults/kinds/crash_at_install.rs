@@ -5,7 +5,7 @@ use crate::faults::injector::Injector;
 use crate::world::links::Wrong;
 use crate::world::orders::Order;
 use conclave_mem::Cut;
-use rand::Rng as _;
+use rand::RngExt as _;
 
 #[derive(Default)]
 pub(super) struct CrashAtInstall;

@@ -4,7 +4,7 @@ use crate::faults::Fault;
 use crate::faults::injector::Injector;
 use crate::world::orders::Order;
 use conclave_mem::Cut;
-use rand::Rng as _;
+use rand::RngExt as _;
 
 #[derive(Default)]
 pub(super) struct CrashAtSnapshot;

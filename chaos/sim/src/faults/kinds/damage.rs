@@ -3,7 +3,7 @@
 use crate::faults::Fault;
 use crate::faults::injector::Injector;
 use crate::world::machine::Machine;
-use rand::RngCore as _;
+use rand::Rng as _;
 
 #[derive(Default)]
 pub(super) struct Damage;

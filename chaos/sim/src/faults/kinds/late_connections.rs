@@ -2,7 +2,7 @@
 
 use crate::faults::Fault;
 use crate::faults::injector::Injector;
-use rand::Rng as _;
+use rand::RngExt as _;
 use std::time::Duration;
 
 #[derive(Default)]

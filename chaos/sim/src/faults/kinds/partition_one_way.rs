@@ -3,7 +3,7 @@
 use crate::faults::Fault;
 use crate::faults::injector::Injector;
 use crate::world::links::Wrong;
-use rand::Rng as _;
+use rand::RngExt as _;
 
 #[derive(Default)]
 pub(super) struct PartitionOneWay;

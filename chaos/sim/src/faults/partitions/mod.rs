@@ -15,7 +15,7 @@ use crate::world::orders::Order;
 use crate::world::partition::Partition;
 use conclave_checker::invariants::Violation;
 use conclave_core::NodeId;
-use rand::Rng as _;
+use rand::RngExt as _;
 use shapes::Leader;
 use std::collections::BTreeSet;
 use std::time::Duration;

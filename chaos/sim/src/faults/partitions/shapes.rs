@@ -2,7 +2,7 @@
 
 use crate::plan::Plan;
 use crate::world::partition::Partition;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::{IndexedRandom as _, IteratorRandom as _, SliceRandom as _};
 use rand_chacha::ChaCha8Rng;
 use std::collections::BTreeSet;

@@ -13,7 +13,7 @@ use conclave_backup::storage::{Location, Storage};
 use conclave_core::{TimeMs, UptimeMs};
 use conclave_env::Clock;
 use conclave_mem::MemEntropy;
-use rand::{Rng as _, RngCore as _};
+use rand::{Rng as _, RngExt as _};
 use rand_chacha::ChaCha8Rng;
 use std::io;
 use std::num::NonZeroUsize;

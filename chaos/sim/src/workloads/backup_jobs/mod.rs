@@ -14,7 +14,7 @@ use conclave_client::v1;
 use futures::future::join_all;
 use job::Job;
 use operator::Operator;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -12,7 +12,7 @@ use conclave_client::{Client, v1};
 use conclave_core::{Level, TimeMs};
 use conclave_env::Clock as _;
 use rand::seq::IteratorRandom as _;
-use rand::{Rng as _, RngCore as _, SeedableRng as _};
+use rand::{Rng as _, RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};

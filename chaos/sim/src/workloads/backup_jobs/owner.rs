@@ -7,7 +7,7 @@ use conclave_checker::model::LENDER;
 use conclave_checker::requests;
 use conclave_client::{Client, ClientError, v1};
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, RngCore as _};
+use rand::{Rng as _, RngExt as _};
 use rand_chacha::ChaCha8Rng;
 use std::time::Duration;
 use tokio::time::sleep;

@@ -20,7 +20,7 @@ use conclave_core::{SetId, State};
 use conclave_env::Clock as _;
 use conclave_mem::MemEntropy;
 use conclave_server::restore::{Origin, Restore};
-use rand::{Rng as _, RngCore as _};
+use rand::{Rng as _, RngExt as _};
 use rand_chacha::ChaCha8Rng;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};

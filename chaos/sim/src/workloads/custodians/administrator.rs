@@ -8,7 +8,7 @@ use crate::world::time::elapsed;
 use conclave_checker::history::Asked;
 use conclave_client::v1::{self, CustodyStatus, HandoverKind};
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, RngCore as _};
+use rand::{Rng as _, RngExt as _};
 use rand_chacha::ChaCha8Rng;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -119,7 +119,7 @@ impl<'a> Administrator<'a> {
         if kind != HandoverKind::RotateKek {
             let count = self.rng.random_range(2..=4_u8);
             request.threshold = self.rng.random_range(2..=count).into();
-            let names = NAMES.choose_multiple(&mut self.rng, count.into());
+            let names = NAMES.sample(&mut self.rng, count.into());
             request.custodians = names.map(|name| (*name).to_owned()).collect();
             request.replace_secrets =
                 kind == HandoverKind::RotateRoot && status.requires_signatures && count != 3;

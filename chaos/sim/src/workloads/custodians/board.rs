@@ -8,7 +8,7 @@ use crate::world::time::elapsed;
 use conclave_admin::custody::status::is_unsealed;
 use conclave_client::v1::{self, CustodyStatus, SealState};
 use rand::seq::IteratorRandom as _;
-use rand::{Rng as _, RngCore as _};
+use rand::{Rng as _, RngExt as _};
 use rand_chacha::ChaCha8Rng;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

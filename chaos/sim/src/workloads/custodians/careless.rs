@@ -9,7 +9,7 @@ use conclave_client::Client;
 use conclave_client::v1::{self, CustodyStatus, SubmitShareRequest};
 use futures::future::join_all;
 use rand::seq::SliceRandom as _;
-use rand::{Rng as _, RngCore as _};
+use rand::{Rng as _, RngExt as _};
 use rand_chacha::ChaCha8Rng;
 use std::time::Duration;
 use tokio::time::sleep;

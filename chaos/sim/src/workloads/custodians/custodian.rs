@@ -7,7 +7,7 @@ use crate::workloads::person::{PATIENCE, Person};
 use conclave_admin::custody::progress;
 use conclave_admin::custody::sender::SendOptions;
 use conclave_client::v1::{ClusterStatusRequest, CustodyStatus, Handover, HandoverKind, OldSet};
-use rand::{Rng as _, RngCore as _};
+use rand::{Rng as _, RngExt as _};
 use rand_chacha::ChaCha8Rng;
 use std::fs;
 

@@ -17,7 +17,7 @@ use conclave_checker::requests;
 use conclave_client::{Client, ClientError, v1};
 use conclave_core::Level;
 use rand::seq::{IndexedRandom as _, IteratorRandom as _, SliceRandom as _};
-use rand::{Rng as _, RngCore as _};
+use rand::{Rng as _, RngExt as _};
 use rand_chacha::ChaCha8Rng;
 use std::sync::atomic::Ordering;
 use std::time::Duration;

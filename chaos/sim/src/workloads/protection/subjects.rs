@@ -6,7 +6,7 @@ use conclave_checker::model::ENDERS;
 use conclave_checker::requests;
 use conclave_client::{Client, ClientError, v1};
 use conclave_core::{DataKeyId, KeyId, KeyState};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 
 /// The shortest that the API allows.

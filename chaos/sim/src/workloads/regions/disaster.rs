@@ -19,7 +19,7 @@ use anyhow::{Result, ensure};
 use conclave_checker::requests;
 use conclave_client::v1;
 use conclave_core::Level;
-use rand::Rng as _;
+use rand::RngExt as _;
 use std::slice;
 use std::time::Duration;
 use tokio::time::sleep;

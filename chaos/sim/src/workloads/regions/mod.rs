@@ -34,7 +34,7 @@ use futures::future::{join, join_all, join3, join5};
 use keys::encrypt;
 use opening::is_passing;
 use pair_keys::Ledger;
-use rand::Rng as _;
+use rand::RngExt as _;
 use std::cell::Cell;
 use std::time::Duration;
 use tokio::time::sleep;

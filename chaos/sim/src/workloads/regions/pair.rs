@@ -11,7 +11,7 @@ use conclave_admin::custody::sender::SendOptions;
 use conclave_admin::regions::{pair as procedures, parse_fingerprint};
 use conclave_client::v1;
 use futures::future::{join, join_all};
-use rand::Rng as _;
+use rand::RngExt as _;
 use std::slice;
 use std::time::Duration;
 use tokio::time::sleep;

@@ -11,7 +11,7 @@ use crate::world::regions::{HOME, STANDBY, World, other};
 use conclave_checker::requests;
 use conclave_client::v1;
 use conclave_core::KeyName;
-use rand::Rng as _;
+use rand::RngExt as _;
 use std::time::Duration;
 use tokio::time::sleep;
 

@@ -4,7 +4,7 @@ use super::{NAME, Tenant};
 use anyhow::{Context as _, Result};
 use conclave_checker::requests;
 use conclave_client::v1;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 
 pub(super) const KEY: &str = "desk/abroad2";

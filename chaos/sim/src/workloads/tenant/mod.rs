@@ -13,7 +13,7 @@ use conclave_checker::requests;
 use conclave_client::{Client, v1};
 use conclave_env::store::Space;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, RngCore as _};
+use rand::{Rng as _, RngExt as _};
 use rand_chacha::ChaCha8Rng;
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -9,7 +9,7 @@ use conclave_client::v1;
 use conclave_core::sha256;
 use conclave_env::RemoteIdentity;
 use conclave_harness::{Browser, WebConnection};
-use rand::{Rng as _, RngCore as _};
+use rand::{Rng as _, RngExt as _};
 use std::sync::Arc;
 use tokio::time::timeout;
 

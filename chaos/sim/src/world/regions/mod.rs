@@ -17,7 +17,7 @@ use conclave_core::{ClusterId, Level, PrincipalName};
 use conclave_env::RemoteIdentity;
 use conclave_mem::MemEntropy;
 use parking_lot::Mutex;
-use rand::Rng as _;
+use rand::RngExt as _;
 use roles::Roles;
 use std::collections::BTreeMap;
 use std::slice;
@@ -34,7 +34,7 @@ const SPARE: u64 = 10;
 /// After the last fault, all changes must be acknowledged, a key must be destroyed, and a lost cluster must be restored in this time.
 const ENDING_MAX: Duration = Duration::from_secs(150);
 /// The same with a pair, which splits and merges up to twice. Each step of this has its own limit.
-const ENDING_OF_PAIR_MAX: Duration = Duration::from_secs(900);
+const ENDING_OF_PAIR_MAX: Duration = Duration::from_mins(15);
 
 /// One cluster.
 pub(crate) struct Site {

@@ -6,7 +6,7 @@ use super::{BACKUP, State, Write, Writer};
 use crate::plan::StoreKind;
 use conclave_backup::storage::{Hidden, Lock};
 use conclave_core::TimeMs;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::{IndexedRandom as _, IteratorRandom as _};
 use rand_chacha::ChaCha8Rng;
 use std::collections::BTreeMap;

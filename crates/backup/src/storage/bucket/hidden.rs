@@ -15,7 +15,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use tokio::runtime::Handle;
 use tokio::task::block_in_place;
 
-const SIGNATURE_LIFE: Duration = Duration::from_secs(900);
+const SIGNATURE_LIFE: Duration = Duration::from_mins(15);
 const PERMISSIONS: &str = "To erase backups, the job needs s3:ListBucketVersions, s3:ListBucketMultipartUploads, \
     s3:AbortMultipartUpload, s3:GetObjectVersion, s3:GetObjectRetention, s3:GetObjectLegalHold and s3:DeleteObjectVersion.";
 

@@ -121,8 +121,7 @@ impl Aws {
             .tags()
             .iter()
             .find(|it| it.tag_key == MARK)
-            .map(|it| it.tag_value.clone())
-            .unwrap_or_default())
+            .map_or_default(|it| it.tag_value.clone()))
     }
 
     /// Reads the tags only of keys that may be ours, and that the cluster does not know as ours yet.
@@ -227,8 +226,7 @@ pub(super) fn sighting(it: &KeyMetadata, listed: Sighting) -> Sighting {
         algorithm: it
             .key_spec
             .as_ref()
-            .map(|it| it.as_str().to_owned())
-            .unwrap_or_default(),
+            .map_or_default(|it| it.as_str().to_owned()),
         current: it.current_key_material_id.clone().unwrap_or_default(),
         expires: it.valid_to.is_some(),
         created_at: it.creation_date.map(|it| time(it.secs())),

@@ -74,7 +74,7 @@ pub(crate) async fn warn_of_regions(change: &RulesChange, client: &Client, sessi
         return;
     };
     let all = client.get_regions(v1::GetRegionsRequest {}).await;
-    for region in all.map(|it| it.regions).unwrap_or_default() {
+    for region in all.map_or_default(|it| it.regions) {
         for keyring in region
             .keyrings
             .iter()

@@ -135,7 +135,7 @@ pub(super) async fn issuer(
 async fn list(client: &Client) -> Result<Vec<v1::Issuer>, CliError> {
     let mut all: Vec<v1::Issuer> = Vec::new();
     loop {
-        let after = all.last().map(|it| it.url.clone()).unwrap_or_default();
+        let after = all.last().map_or_default(|it| it.url.clone());
         let page = client
             .list_issuers(v1::ListIssuersRequest {
                 after,

@@ -98,18 +98,15 @@ fn row(entry: &Entry) -> Vec<String> {
         entry.target.clone(),
         entry.name().to_owned(),
         state(entry.seen.state()).to_owned(),
-        age.map(|age| format!("{}d", age.as_secs() / 86_400))
-            .unwrap_or_default(),
+        age.map_or_default(|age| format!("{}d", age.as_secs() / 86_400)),
         entry
             .seen
             .used_at
-            .map(|time| show::day(Some(&time)))
-            .unwrap_or_default(),
+            .map_or_default(|time| show::day(Some(&time))),
         entry
             .copy
             .as_ref()
-            .map(|copy| show::key_and_version(&copy.key, copy.delivered))
-            .unwrap_or_default(),
+            .map_or_default(|copy| show::key_and_version(&copy.key, copy.delivered)),
         kinds.join(","),
     ];
     cells

@@ -99,7 +99,7 @@ pub(crate) struct CustodiansArgs {
     authority: AuthorityArgs,
 }
 
-const WAIT_DEFAULT: Duration = Duration::from_secs(8 * 3_600);
+const WAIT_DEFAULT: Duration = Duration::from_hours(8);
 
 const RESHARE_HELP: &str = "\
 Example:

@@ -123,7 +123,7 @@ impl State {
             keyring: &page.keyring,
             base,
             is_signed: is_of_pair,
-            since: since.map(|it| it.at).unwrap_or_default(),
+            since: since.map_or_default(|it| it.at),
         };
         let found: Vec<_> = match &page.states {
             States::Keys(keys, data_keys) => {

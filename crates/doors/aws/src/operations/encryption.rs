@@ -60,7 +60,7 @@ impl Call<'_> {
         let (key, mistake) = (self.optional_key("KeyId")?, mistake(&ciphertext));
         let request = v1::DecryptRequest {
             request_id: self.request_id.into(),
-            key: key.as_ref().map(KeyReference::name).unwrap_or_default(),
+            key: key.as_ref().map_or_default(KeyReference::name),
             ciphertext,
             context,
             aad: Vec::new(),

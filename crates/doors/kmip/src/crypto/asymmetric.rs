@@ -187,8 +187,7 @@ pub(crate) fn oaep_of(parameters: Parameters<'_>) -> Result<(Hash, &[u8])> {
         hash,
         parameters
             .get(Tag::PSource)
-            .map(crate::ttlv::Item::bytes)
-            .unwrap_or_default(),
+            .map_or_default(crate::ttlv::Item::bytes),
     ))
 }
 

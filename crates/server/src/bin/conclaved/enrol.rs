@@ -341,9 +341,7 @@ async fn format(config: &Config, joining: Option<JoinFile>) -> Result<()> {
 
 /// Only a warning, because the address may be translated, or may not be in the DNS yet.
 fn warn_of_other_machine(address: &str, name: &str) {
-    let host = server_name(address)
-        .map(|it| it.to_str().into_owned())
-        .unwrap_or_default();
+    let host = server_name(address).map_or_default(|it| it.to_str().into_owned());
     if TcpListener::bind((host.as_str(), 0)).is_err() {
         tracing::warn!(
             "{host} is no address of this machine: check that this is the machine of {name}"

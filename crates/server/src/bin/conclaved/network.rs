@@ -77,8 +77,8 @@ pub(crate) fn site(config: &Config) -> Result<Option<Site>> {
 
 /// Nobody calls the API of a tiebreaker.
 pub(crate) fn called_at(member: &Member, Addresses { api, peer }: Addresses) -> Vec<String> {
-    Some(api)
-        .filter(|_| !member.is_tiebreaker)
+    (!member.is_tiebreaker)
+        .then_some(api)
         .into_iter()
         .chain([peer])
         .collect()

@@ -51,8 +51,7 @@ impl Follower {
     pub(super) fn trust(&mut self, context: &NodeContext, home: Option<&Home>) {
         let since = home
             .filter(|it| !it.has_taken_over || it.later.partner.is_some())
-            .map(|it| (it.since, it.later.trusted))
-            .unwrap_or_default();
+            .map_or_default(|it| (it.since, it.later.trusted));
         if self.since != since {
             *self = Self {
                 since,

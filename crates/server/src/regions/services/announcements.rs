@@ -36,7 +36,7 @@ impl LinkApi {
                 .map(|(_, it)| it.region);
             let is_its_own =
                 |it: &Site| (it.offer.fingerprint(), Some(it.offer.region)) == (id, cluster);
-            let caller = Some(caller).filter(|_| heard.site.iter().all(is_its_own));
+            let caller = heard.site.iter().all(is_its_own).then_some(caller);
             caller.ok_or(Refusal::from(RegionRefusal::UnknownLink))
         })?;
         self.rate.wait(known, Duration::MAX).await;
@@ -74,11 +74,8 @@ impl LinkApi {
             let yielding = own.filter(|_| state.yields_to(known));
             RenewReply {
                 reply: state.answer_to(id, known).encode().into(),
-                counter_claim: counter_claim
-                    .map(|it| it.encode())
-                    .unwrap_or_default()
-                    .into(),
-                yielding_link: yielding.map(|it| it.0.to_vec()).unwrap_or_default().into(),
+                counter_claim: counter_claim.map_or_default(|it| it.encode()).into(),
+                yielding_link: yielding.map_or_default(|it| it.0.to_vec()).into(),
             }
         }))
     }

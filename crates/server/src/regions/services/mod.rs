@@ -224,7 +224,7 @@ impl RegionApi {
             .with_state(|state| {
                 let link = state.regions().links().get(&name);
                 let share = link.and_then(|it| it.shares.get(&keyring));
-                (link.map(|it| it.id).unwrap_or_default(), share.copied())
+                (link.map_or_default(|it| it.id), share.copied())
             });
         let lease_ms = asked
             .lease

@@ -48,12 +48,14 @@ fn proposal_status(context: &NodeContext, state: &State, proposal: &Proposal) ->
         .filter(|it| state.regions().partner_with(*it).is_some());
     wire::Pair {
         state: PairState::Proposed.into(),
-        name: (theirs.as_ref().map(|it| it.other_name.to_string())).unwrap_or_default(),
+        name: (theirs
+            .as_ref()
+            .map_or_default(|it| it.other_name.to_string())),
         other_name: ours.other_name.to_string(),
         other_cluster_id: other.unwrap_or_default().as_bytes().to_vec(),
         is_home: ours.is_home,
         epoch: ours.epoch,
-        fingerprint: (offer.map(|(it, _)| it.fingerprint().to_string())).unwrap_or_default(),
+        fingerprint: (offer.map_or_default(|(it, _)| it.fingerprint().to_string())),
         decision: proposal.decision().unwrap_or_default(),
         approvals_missing: if proposal.is_approved {
             0
@@ -62,10 +64,10 @@ fn proposal_status(context: &NodeContext, state: &State, proposal: &Proposal) ->
         },
         joining_rules: proposal.joining_rules(),
         problem: String::new(),
-        differences: difference.map(Summary::lines).unwrap_or_default(),
+        differences: difference.map_or_default(Summary::lines),
         difference_count: difference.map_or(0, |it| it.count),
         is_merge: difference.is_some(),
-        approved_fingerprint: approved.map(|it| it.to_string()).unwrap_or_default(),
+        approved_fingerprint: approved.map_or_default(|it| it.to_string()),
         merges_by_itself: partner.is_some() && state.has(Feature::Merges),
     }
 }

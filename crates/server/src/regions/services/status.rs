@@ -234,11 +234,8 @@ pub(super) fn home_status(context: &NodeContext, state: &State) -> Option<wire::
         api_addresses: home.contact.api.clone(),
         fingerprint: offer
             .as_ref()
-            .map(|it| it.fingerprint().to_string())
-            .unwrap_or_default(),
-        offer: offer
-            .map(|it| format!("{OFFER_PREFIX}{}", STANDARD.encode(it.encode())))
-            .unwrap_or_default(),
+            .map_or_default(|it| it.fingerprint().to_string()),
+        offer: offer.map_or_default(|it| format!("{OFFER_PREFIX}{}", STANDARD.encode(it.encode()))),
         problem: context.link_problem(state).unwrap_or_default(),
         keyrings,
         answered_at: context.links.answers.lock().1.map(timestamp),

@@ -190,7 +190,7 @@ fn shown(state: &State, url: &str) -> wire::Issuer {
         state.logins().key_set(url),
         state.cluster().unwrap_or_default().to_string(),
     );
-    let keys = set.map(Keys::of).unwrap_or_default();
+    let keys = set.map_or_default(Keys::of);
     wire::Issuer {
         url: url.to_owned(),
         audiences: state

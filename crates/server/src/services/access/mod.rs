@@ -271,9 +271,7 @@ fn list(
         .last()
         .filter(|_| page.entries.len() < rules.len());
     Ok(wire::ListRulesResponse {
-        next_page_token: last
-            .map(|it| page_token::write(RULES, it.text.as_bytes()))
-            .unwrap_or_default(),
+        next_page_token: last.map_or_default(|it| page_token::write(RULES, it.text.as_bytes())),
         revision: keyring
             .filter(|_| is_full)
             .map_or(0, |it| access.revision_on(it).0),

@@ -23,7 +23,7 @@ pub(super) fn shown(
         statement: proposal.statement.clone(),
         expires_at: Some(timestamp(proposal.expires_at)),
         requester: proposal.requester.to_string(),
-        key: proposal.key().map(ToString::to_string).unwrap_or_default(),
+        key: proposal.key().map_or_default(ToString::to_string),
         only_signed_here: !signers.is_empty()
             && proposal
                 .approvals
@@ -36,8 +36,7 @@ pub(super) fn shown(
         void_because: state
             .check_open(proposal)
             .err()
-            .map(|it| it.to_string())
-            .unwrap_or_default(),
+            .map_or_default(|it| it.to_string()),
     }
 }
 

@@ -46,7 +46,7 @@ fn remote<T>(request: &Request<T>) -> &Remote {
 
 fn members(context: &Arc<NodeContext>) -> Vec<wire::Member> {
     let known = ClusterApi(context.clone()).members_now();
-    let all = known.map(|it| it.members).unwrap_or_default();
+    let all = known.map_or_default(|it| it.members);
     // A condition changes every second, and the authority compares what the nodes say.
     let plain = |it| wire::Member {
         condition: None,

@@ -47,8 +47,7 @@ impl ClusterApi {
                     .console
                     .as_ref()
                     .zip(port)
-                    .map(url)
-                    .unwrap_or_default(),
+                    .map_or_default(url),
                 condition,
                 node_id: id.0,
                 name: member.name,

@@ -127,7 +127,7 @@ impl ClusterApi {
             let member = members.seats().get(&id);
             wire::NodeLevel {
                 node_id: id.0,
-                name: member.map(|it| it.member.name.clone()).unwrap_or_default(),
+                name: member.map_or_default(|it| it.member.name.clone()),
                 supports: supports.map_or(0, Level::number),
             }
         });

@@ -96,8 +96,7 @@ impl ClusterApi {
         let (context, replica) = (&self.0, self.0.replica.get()?);
         if let Some(own) = all.get(&context.config.node) {
             if let Ok(host) = context.host() {
-                let api =
-                    Some(own.api.clone()).filter(|_| !context.config.this_member().is_tiebreaker);
+                let api = (!context.config.this_member().is_tiebreaker).then(|| own.api.clone());
                 host.certificates().check_addresses(
                     &api.into_iter()
                         .chain([own.peer.clone()])

@@ -114,10 +114,7 @@ fn item_error(error: &ServiceError) -> wire::ItemError {
         code: error.code().into(),
         reason: error.reason().to_string(),
         message: error.to_string(),
-        state: error
-            .key_state()
-            .map(|it| it.to_string())
-            .unwrap_or_default(),
+        state: error.key_state().map_or_default(|it| it.to_string()),
     }
 }
 

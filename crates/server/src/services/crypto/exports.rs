@@ -144,7 +144,7 @@ impl CryptoApi {
                 wrapped_key,
                 key: out.name.to_string(),
                 version: out.number.0,
-                wrapping_key: under.map(|it| it.name.to_string()).unwrap_or_default(),
+                wrapping_key: under.map_or_default(|it| it.name.to_string()),
                 wrapping_version: under.map_or(0, |it| it.number.0),
             }
         };

@@ -139,7 +139,7 @@ impl NodeContext {
             let found = state
                 .custodian_requests(now)
                 .rfind(|(id, request)| is_meant(*id, request));
-            found.map(|found| request(state, found)).unwrap_or_default()
+            found.map_or_default(|found| request(state, found))
         }))
     }
 }
@@ -214,19 +214,10 @@ fn ending(state: &State, ending: &Ending) -> wire::Ending {
         key: ending
             .key
             .as_ref()
-            .map(|(_, name)| name.to_string())
-            .unwrap_or_default(),
+            .map_or_default(|(_, name)| name.to_string()),
         version: ending.id.version,
-        data_key_id: ending
-            .id
-            .data_key()
-            .map(|id| id.0.into())
-            .unwrap_or_default(),
-        principal: ending
-            .by
-            .as_ref()
-            .map(ToString::to_string)
-            .unwrap_or_default(),
+        data_key_id: ending.id.data_key().map_or_default(|id| id.0.into()),
+        principal: ending.by.as_ref().map_or_default(ToString::to_string),
         record: ending.record.0,
         ended_at: Some(timestamp(ending.at)),
         final_at: Some(timestamp(ending.final_at)),

@@ -11,9 +11,7 @@ use tokio::time::Instant;
 
 pub(super) fn chain_of<T>(request: &tonic::Request<T>) -> Chain {
     let remote = request.extensions().get::<Remote>();
-    remote
-        .map(|remote| remote.chain.clone())
-        .unwrap_or_default()
+    remote.map_or_default(|remote| remote.chain.clone())
 }
 
 impl NodeContext {

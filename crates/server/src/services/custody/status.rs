@@ -31,8 +31,7 @@ pub(super) fn status(context: &NodeContext, caller: &PrincipalName) -> wire::Cus
             .is_ok_and(|keys| keys.generation().0 < replicated.generation),
         authority_proposals: context
             .host()
-            .map(|it| it.certificates().proposals(context.env.clock.now()))
-            .unwrap_or_default(),
+            .map_or_default(|it| it.certificates().proposals(context.env.clock.now())),
         ..replicated
     }
 }
@@ -104,8 +103,7 @@ fn replicated(context: &NodeContext, state: &State, caller: &PrincipalName) -> w
             .filter_map(|repository| repository.look.newest)
             .find(|newest| newest.set != custody.set)
             .or(succession.backup)
-            .map(|it| it.set.0.to_vec())
-            .unwrap_or_default(),
+            .map_or_default(|it| it.set.0.to_vec()),
         backup_at: succession.backup.map(|it| timestamp(it.time)),
         warning: warning(context, state).unwrap_or_default(),
         ..common
@@ -134,9 +132,7 @@ fn hsm_keks(context: &NodeContext, state: &State, set: SetId) -> Option<wire::Hs
         }
     };
     state.has(Feature::HsmKeysInRegions).then(|| wire::HsmKeks {
-        fingerprint: receiver
-            .map(|it| it.fingerprint().to_string())
-            .unwrap_or_default(),
+        fingerprint: receiver.map_or_default(|it| it.fingerprint().to_string()),
         sites: state.hsm_sites().map(site).collect(),
         missing: keks
             .taken
@@ -223,9 +219,7 @@ fn handover(context: &NodeContext, it: &Handover, caller: &PrincipalName) -> wir
         replace_secrets: it.replaces_secrets(),
         overlap_ms: it.overlap_ms(),
         digest: it.digest().to_vec(),
-        encrypted_share: dealt(caller)
-            .map(|(_, share)| share.clone())
-            .unwrap_or_default(),
+        encrypted_share: dealt(caller).map_or_default(|(_, share)| share.clone()),
     }
 }
 

@@ -63,8 +63,7 @@ impl KeyApi {
             Ok(wire::ListKeysResponse {
                 keys: page.entries,
                 next_page_token: next
-                    .map(|key| page_token::write(list, key.info.id.as_bytes()))
-                    .unwrap_or_default(),
+                    .map_or_default(|key| page_token::write(list, key.info.id.as_bytes())),
             })
         };
         parallel::long(&caller.asker(), || replica.with_state(page)).await?

@@ -66,9 +66,7 @@ fn wire_job(
         public_key_pem: public.pem(),
         created_at: Some(timestamp(job.created_at)),
         expires_at: Some(timestamp(job.expires_at)),
-        imported_key: imported
-            .map(|key| key.info.name.to_string())
-            .unwrap_or_default(),
+        imported_key: imported.map_or_default(|key| key.info.name.to_string()),
         reusable: job.later.is_reusable,
         imported_version: job.used.map_or(0, |(_, version)| version.0),
     })

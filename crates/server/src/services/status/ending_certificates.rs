@@ -53,7 +53,7 @@ impl NodeContext {
         let shown = |(it, remedy): (Held, Remedy)| {
             let name = Some(&it.name).filter(|it| custodians.contains(*it) || may_name(it));
             EndingCertificate {
-                principal: name.map(ToString::to_string).unwrap_or_default(),
+                principal: name.map_or_default(ToString::to_string),
                 ends_at: Some(timestamp(it.ends)),
                 remedy: remedy.into(),
             }

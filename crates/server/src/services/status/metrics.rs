@@ -245,7 +245,7 @@ impl Scrape {
         let counts = Family::<_, Gauge>::default();
         for (place, (group, count, _)) in largest_groups(state).into_iter().enumerate() {
             let kind = if group.is_erasure { "erasure" } else { group.kind.as_str() };
-            let principal = group.by.as_ref().filter(|_| place < ENDING_GROUPS_MAX).map(ToString::to_string).unwrap_or_default();
+            let principal = group.by.as_ref().filter(|_| place < ENDING_GROUPS_MAX).map_or_default(ToString::to_string);
             counts.get_or_create(&[("kind", kind.to_owned()), ("principal", principal)]).inc_by(signed(count));
         }
         self.0.register("endings", "What has ended in a protected keyring, and is not final yet", counts);

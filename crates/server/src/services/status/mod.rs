@@ -54,7 +54,7 @@ impl NodeContext {
             seal: self.seal_state(set.is_some()).into(),
             is_ready: self.why_not_ready().is_none(),
             recent_uses: last.recent_uses,
-            submitted_by: attempt.map(|it| it.submitted_by).unwrap_or_default(),
+            submitted_by: attempt.map_or_default(|it| it.submitted_by),
             console_port: self
                 .settings()
                 .console
@@ -153,8 +153,7 @@ impl NodeContext {
             region_warnings: self
                 .replica
                 .any()
-                .map(|it| it.with_state(|state| self.region_warnings(state)))
-                .unwrap_or_default(),
+                .map_or_default(|it| it.with_state(|state| self.region_warnings(state))),
             disk_free_bytes: space.free,
             disk_bytes: space.total,
             not_ready: self.why_not_ready().unwrap_or_default().to_owned(),
@@ -220,10 +219,7 @@ impl NodeContext {
             audit_size,
             audit_root,
             storage_fault: status.fault.unwrap_or_default(),
-            audit_log_fault: replica
-                .unmended_segment()
-                .map(lost_segment)
-                .unwrap_or_default(),
+            audit_log_fault: replica.unmended_segment().map_or_default(lost_segment),
             log_syncs_total: replica.log_syncs(),
             clock_fault: replica.clock_fault().unwrap_or_default(),
             level_fault: replica.level_fault().unwrap_or_default(),

@@ -150,7 +150,7 @@ async fn a_state_without_its_signers_keeps_a_node_sealed() {
     stripped.later.signers = None;
     home.stop().await;
     let (table, key, row) = home.row_with(&real.check_value);
-    let forged = postcard::to_extend(&stripped, row[..1].to_vec()).unwrap();
+    let forged = postcard::to_vec(&(row[0], stripped)).unwrap();
     home.change_state(|batch| batch.put(table, key, forged));
     home.run().await;
     home.submit(0).await.unwrap();

@@ -5,7 +5,7 @@ use super::kinds::Kind;
 use crate::history::{Answer, Asked, Call, DataKeyPlace, History, KeySeen};
 use crate::named::{keyring_of, purpose_of};
 use conclave_core::{KeyState, Purpose, Transition};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use std::collections::BTreeMap;
 

@@ -4,7 +4,7 @@ use super::super::plain::PlainUse;
 use super::{Worker, canary};
 use crate::history::{Asked, Changed, ProofId, ProofKind};
 use conclave_core::Purpose;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use std::sync::atomic::Ordering;
 

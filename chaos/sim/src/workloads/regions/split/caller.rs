@@ -10,7 +10,7 @@ use conclave_client::{Client, ClientError, v1};
 use std::time::Duration;
 
 /// The shortest that a cluster allows.
-const WAITING_PERIOD: Duration = Duration::from_secs(86_400);
+const WAITING_PERIOD: Duration = Duration::from_hours(24);
 
 /// The administrator and the application of one site.
 pub(super) struct Caller {
@@ -61,7 +61,7 @@ impl Caller {
             Change::Step(subject, step) => {
                 let request = v1::TransitionRequest {
                     request_id,
-                    name: subject.key().as_ref().map(name).unwrap_or_default(),
+                    name: subject.key().as_ref().map_or_default(name),
                     version: version_of(subject),
                 };
                 Box::pin(self.step(request, *step)).await

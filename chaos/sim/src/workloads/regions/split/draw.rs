@@ -3,7 +3,7 @@
 use super::KEYRING;
 use crate::invariants::regions::merges::{Picture, State, Subject};
 use conclave_client::v1;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use rand_chacha::ChaCha8Rng;
 

@@ -8,7 +8,7 @@ use crate::workloads::regions::cluster::{Cluster, until_done};
 use crate::workloads::regions::restore::{lose_and_restore, take_backup};
 use conclave_checker::invariants::Violation;
 use conclave_client::v1;
-use rand::Rng as _;
+use rand::RngExt as _;
 use std::slice;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -24,7 +24,7 @@ use conclave_checker::requests;
 use conclave_client::v1;
 use draw::Change;
 use mishaps::Mishap;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use rand_chacha::ChaCha8Rng;
 use std::time::Duration;

@@ -13,7 +13,7 @@ use crate::world::time::elapsed;
 use conclave_checker::invariants::Violation;
 use conclave_client::ClientError;
 use futures::future::{join, join_all};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use std::ops::RangeInclusive;
 use std::time::Duration;

@@ -72,7 +72,7 @@ fn only_the_kek_can_be_rotated_without_room_for_another_old_set() {
         .get_mut(&(Table::Custody, b"succession".into()))
         .unwrap();
     let format = row[0];
-    *row = postcard::to_stdvec(&(format, succession)).unwrap();
+    *row = postcard::to_vec(&(format, succession)).unwrap();
     cluster.state = load(rows).unwrap();
 
     for kind in [Reshare, RotateRoot] {

@@ -35,7 +35,7 @@ const UNFINISHED: &str = "unfinished";
 const EXPORTS: &str = "env";
 /// Browsers find all names below `localhost` on this machine.
 const DOMAIN: &str = "conclave.localhost";
-const DAY: Duration = Duration::from_secs(86_400);
+const DAY: Duration = Duration::from_hours(24);
 
 pub(super) struct Files {
     dir: PathBuf,

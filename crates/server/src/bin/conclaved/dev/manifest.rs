@@ -68,7 +68,7 @@ fn describe(file: &str, Failure { line, cause }: Failure<Status>) -> anyhow::Err
         Cause::Forbidden(text) => text,
         Cause::Wrong { text, remedy } => format!("{text}; {remedy}"),
     };
-    let line = line.map(|it| format!(", line {it}")).unwrap_or_default();
+    let line = line.map_or_default(|it| format!(", line {it}"));
     anyhow!("{file}{line}: {}", printable(&why, usize::MAX))
 }
 
@@ -87,7 +87,7 @@ impl Cluster for Calls {
 
     fn reason(status: &Status) -> String {
         let info = status.get_details_error_info();
-        info.map(|it| it.reason).unwrap_or_default()
+        info.map_or_default(|it| it.reason)
     }
 
     conclave_manifest::for_each_call!(forward);
