@@ -25,8 +25,9 @@ impl NodeContext {
     ) -> Result<wire::ProtectionStatus, ServiceError> {
         let replica = self.read(caller, ReadConsistency::Linearizable).await?;
         replica.with_state(|state| may(caller, state, Permission::ReadAudit))?;
-        let now = replica.time().unwrap_or_else(|| self.env.clock.now());
+        let agreed = replica.time();
         let status = |state: &State| {
+            let now = agreed.unwrap_or_else(|| state.time());
             let (periods, endings) = (state.periods(), state.endings());
             let mut open: Vec<_> = state.custodian_requests(now).rev().collect();
             open.retain(|(_, request)| !request.is_decided);
@@ -124,24 +125,37 @@ impl NodeContext {
             .await
     }
 
-    /// Returns the newest request that `is_meant`. Before the end of the ceremony there is none.
+    /// Returns the newest request that `is_meant`. A period from before the end of the ceremony needs none.
     async fn step_protection(
         &self,
         caller: &Caller,
         step: ProtectionStep,
         is_meant: impl Fn(Revision, &CustodianRequest) -> bool,
     ) -> Result<wire::CustodianRequest, ServiceError> {
-        self.write_here(caller, Change::Protection(Box::new(step)))
+        self.write_here(caller, Change::Protection(Box::new(step.clone())))
             .await?;
         let replica = self.replica.get()?;
-        let now = replica.time().unwrap_or_else(|| self.env.clock.now());
-        Ok(replica.with_state(|state| {
-            let found = state
-                .custodian_requests(now)
-                .rfind(|(id, request)| is_meant(*id, request));
-            found.map_or_default(|found| request(state, found))
-        }))
+        let agreed = replica.time();
+        let answer = replica.with_state(|state| {
+            // This node's own clock may be far off.
+            let mut requests = state.custodian_requests(agreed.unwrap_or_else(|| state.time()));
+            let found = requests.rfind(|(id, request)| is_meant(*id, request));
+            let found = found.map(|found| request(state, found));
+            found.or_else(|| is_period_set(state, &step).then(wire::CustodianRequest::default))
+        });
+        answer.ok_or_else(|| ServiceError::Unknown {
+            why: "this node no longer finds the request to the custodians".to_owned(),
+        })
     }
+}
+
+fn is_period_set(state: &State, step: &ProtectionStep) -> bool {
+    let ProtectionStep::Ask(Decision::SetPeriod { keyring, period_ms }) = step else {
+        return false;
+    };
+    let periods = state.periods();
+    let own = |keyring| periods.keyrings_ms.get(keyring).copied();
+    keyring.as_ref().map_or(Some(periods.cluster_ms), own) == *period_ms
 }
 
 /// Custodians need no rule.
