@@ -41,7 +41,7 @@ impl Pki {
         params
             .distinguished_name
             .push(DnType::CommonName, "Conclave test authority");
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         Self::open(
             dir,
             cluster,
@@ -155,7 +155,7 @@ impl Pki {
     }
 
     fn issue(&self, params: &CertificateParams, file: &str) -> Result<Credentials> {
-        let pair = KeyPair::generate()?;
+        let pair = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let certificate = params.signed_by(&pair, &self.ca)?;
         let cert = self.dir.join(format!("{file}.pem"));
         let key = self.dir.join(format!("{file}.key"));

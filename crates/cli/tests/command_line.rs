@@ -33,7 +33,7 @@ struct World {
 }
 
 fn authority(dir: &Path, name: &str) -> Issuer<'static, KeyPair> {
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let certificate = params.self_signed(&key).unwrap();
@@ -46,7 +46,7 @@ fn uri(who: &str) -> String {
 }
 
 fn certify(dir: &Path, name: &str, uri: &str, issuer: &Issuer<'_, KeyPair>) {
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
     params
         .subject_alt_names

@@ -24,7 +24,10 @@ use std::sync::LazyLock;
 static PKI: LazyLock<(Vec<Vec<u8>>, Vec<u8>)> = LazyLock::new(|| {
     let (mut chain, mut issuer, mut last_key) = (Vec::new(), None, Vec::new());
     for name in ["root", "middle", "leaf"] {
-        let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::default());
+        let (key, mut params) = (
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+            CertificateParams::default(),
+        );
         params.distinguished_name.push(DnType::CommonName, name);
         if name != "leaf" {
             params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -321,7 +324,10 @@ fn a_block_that_is_commented_out_stays_out_and_several_keys_are_refused() {
     }
     let mixed = [&PKI.0[2][..], first.as_bytes(), &PKI.0[1]].concat();
     assert_eq!(input(mixed).chain().unwrap(), PKI.0);
-    let keys = clean("PRIVATE KEY", &PKI.1) + &KeyPair::generate().unwrap().serialize_pem();
+    let keys = clean("PRIVATE KEY", &PKI.1)
+        + &KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+            .unwrap()
+            .serialize_pem();
     let error = input(keys).material(None).err().unwrap();
     assert!(matches!(error.problem, Problem::Several { .. }), "{error}");
 }
@@ -381,7 +387,9 @@ fn a_file_may_be_as_large_as_its_limit() {
 
 #[test]
 fn a_public_key_is_pem_or_der() {
-    let der = KeyPair::generate().unwrap().subject_public_key_info();
+    let der = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+        .unwrap()
+        .subject_public_key_info();
     let pem = clean("PUBLIC KEY", &der);
     assert_eq!(input(format!("before\n{pem}")).public_key().unwrap(), der);
     assert_eq!(input(&der).public_key().unwrap(), der);

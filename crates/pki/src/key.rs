@@ -42,7 +42,9 @@ pub struct Token {
 impl Signer {
     /// ECDSA on P-256.
     pub fn generate() -> Result<Self, PkiError> {
-        Ok(Self::of(Key::InMemory(KeyPair::generate()?.into())))
+        Ok(Self::of(Key::InMemory(
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?.into(),
+        )))
     }
 
     pub fn in_hsm(key: CertificateKey) -> Self {

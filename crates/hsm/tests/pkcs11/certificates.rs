@@ -37,7 +37,11 @@ impl PublicKeyData for Foreign {
 fn certify(dir: &Path, public: &[u8]) -> [PathBuf; 2] {
     let mut params = CertificateParams::new(Vec::new()).unwrap();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let ca = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+    let ca = CertifiedIssuer::self_signed(
+        params,
+        KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap(),
+    )
+    .unwrap();
     let mut params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
     let uri = format!("conclave://{}/node/1", "ab".repeat(16));
     let uri = uri.try_into().unwrap();

@@ -36,7 +36,10 @@ impl Authority {
     }
 
     pub(crate) fn with(change: impl FnOnce(&mut CertificateParams)) -> Self {
-        Self::with_key(KeyPair::generate().unwrap(), change)
+        Self::with_key(
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+            change,
+        )
     }
 
     pub(crate) fn with_key(key: KeyPair, change: impl FnOnce(&mut CertificateParams)) -> Self {
@@ -90,7 +93,7 @@ impl Authority {
         let serial = self.issued.fetch_add(1, Ordering::Relaxed) + 1;
         params.serial_number = Some(SerialNumber::from(serial));
         change(&mut params);
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let cert = params.signed_by(&key, &self.issuer).unwrap();
         Issued {
             cert: cert.pem(),

@@ -279,13 +279,16 @@ impl Files {
         let mut authority = named("Conclave development CA", &[])?;
         authority.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         authority.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let authority = CertifiedIssuer::self_signed(authority, KeyPair::generate()?)?;
+        let authority = CertifiedIssuer::self_signed(
+            authority,
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
+        )?;
         self.write("ca.pem", authority.pem())?;
         self.write("ca.key", authority.key().serialize_pem())?;
         // Signed by itself and no authority, so a browser that trusts it trusts nothing else.
         let (mut site, key) = (
             named("Conclave development console", &[format!("*.{DOMAIN}")])?,
-            KeyPair::generate()?,
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
         );
         site.is_ca = IsCa::ExplicitNoCa;
         self.write("console.pem", site.self_signed(&key)?.pem())?;
@@ -300,7 +303,7 @@ impl Files {
         for (name, place, serves) in nodes.chain(people) {
             let (mut params, key) = (
                 named(&name, if serves { &hosts } else { &[] })?,
-                KeyPair::generate()?,
+                KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
             );
             params.subject_alt_names.push(SanType::URI(
                 format!("conclave://{cluster}/{place}").try_into()?,
