@@ -15,6 +15,9 @@ from .wire import TOKEN, Refused, Request, certificate, pem, rsa_key
 
 HOSTS = ["cloudkms.googleapis.com", "*.vault.azure.net", "*.managedhsm.azure.net"]
 
+# Google's library takes no answer of a metadata server without it.
+FLAVOR = "metadata-flavor: Google\r\n"
+
 
 class Clouds(ThreadingHTTPServer):
     request_queue_size = 256
@@ -65,11 +68,11 @@ class Handler(BaseHTTPRequestHandler):
         headers = {name.lower(): value for name, value in self.headers.items()}
         request = Request(self.command, headers["host"], url.path, dict(parse_qsl(url.query)), headers, body)
         if url.path.endswith("universe-domain"):
-            return self.answer(200, "googleapis.com")
+            return self.answer(200, "googleapis.com", FLAVOR)
         if url.path.startswith(("/computeMetadata", "/azure-token")):
             until = str(int(time.time()) + 3600)
             return self.answer(200, {"access_token": TOKEN, "token_type": "Bearer", "expires_in": 3600} if "compute" in url.path
-                               else {"access_token": TOKEN, "token_type": "Bearer", "expires_on": until, "resource": request.query["resource"]})
+                               else {"access_token": TOKEN, "token_type": "Bearer", "expires_on": until, "resource": request.query["resource"]}, FLAVOR)
         clouds = self.server
         name = "google" if "google" in request.host else "azure" if "azure" in request.host else "aws"
         if name == "azure" and "authorization" not in headers:
