@@ -199,7 +199,7 @@ class Warnings(Watching):
             self.assert_warns(cli, "no backup has 1 of the key versions")
             self.assertEqual(self.metric(cli, "backup_missing_versions"), 1)
             with schedule(cli, "--to repository"):
-                until(lambda: has_only_local_backups(cli))
+                until(lambda: list(self.folder.glob("repository/*.backup")) and has_only_local_backups(cli))
                 cli("key rotate a/k")
                 until(lambda: len(list(self.folder.glob("repository/*.backup"))) == 2)
                 until(lambda: has_only_local_backups(cli))

@@ -46,7 +46,8 @@ class Succession(Case):
 
         replace_secrets(world)
         self.assertEqual(ops("audit root")["checkpoint"], "")
-        self.assertIn("replaced the audit signing key", ops.refused("conclave audit prove 3 --timeout 2s"))
+        # The last attempt of a call may be too short for an answer.
+        until(lambda: "replaced the audit signing key" in ops.refused("conclave audit prove 3 --timeout 2s"))
         for who in world.custodians:
             who(f"custody unseal {NEW}")
         (ops.home / "succession.txt").write_text(ops.run(f"conclave audit succession {CEREMONY}"))

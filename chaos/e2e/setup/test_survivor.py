@@ -132,7 +132,7 @@ class Survivor(Disaster):
         for node in old:
             node.kill()
         world.nodes = [Node(world, "kms4")]
-        origin = f"--from {self.place} --identity identity --take-over --yes"
+        origin = f"--from {self.place} --identity identity --verifier-key ceremony.txt --take-over --yes"
         restoring = ops.spawn(f"conclave backup restore {origin} --node {world.nodes[0].place}").says("Hand each invitation")
         self.enrol_nodes(world, ops)
         restoring.says("custodians to unseal").kill()
