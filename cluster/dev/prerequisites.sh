@@ -394,7 +394,7 @@ modules)
 esac
 
 has cargo || fail "cargo is missing: install Rust with https://rustup.rs, open a new shell, and try again"
-(($(cargo --version | cut -d. -f2) >= 100)) || fail "Conclave needs Rust 1.100 or newer: run rustup update"
+(($(MAKEFLAGS='' cargo --version | cut -d. -f2) >= 100)) || fail "Conclave needs Rust 1.100 or newer: run rustup update"
 
 if [[ $purpose == check || $purpose == test ]]; then
     cargo clippy --version >/dev/null || fail "clippy is missing: run rustup component add clippy"
