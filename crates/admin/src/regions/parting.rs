@@ -151,7 +151,7 @@ pub async fn take_over(context: Context<'_>, share: &SendOptions) -> Result<Take
         let keyrings = home.keyrings.iter();
         for keyring in keyrings.filter(|keyring| keyring.state() == SharedKeyringState::Copying) {
             context.dialog.warn(&format!(
-                "the copy of keyring {} is not complete, so the takeover lacks some of its keys",
+                "the copy of keyring {} is not complete, so the takeover may lack keys and revocations",
                 text::one_line(&keyring.name)
             ));
         }

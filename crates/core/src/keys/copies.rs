@@ -10,6 +10,7 @@ use super::skipped_versions::last_possible_version;
 use super::version_blocks::BlockOwner;
 use crate::access::Access;
 use crate::audit::{Note, Replayed};
+use crate::context::Labels;
 use crate::custody::Custodians;
 use crate::entry::Entry;
 use crate::erasure::{Cause, Spent};
@@ -25,16 +26,17 @@ use conclave_record::details::StateChange;
 use conclave_record::{AuditOperation as Op, AuditRecord};
 
 impl Keys {
-    /// Replaces the key with home's. The caller has checked that the keyring is home's.
+    /// Replaces the key with home's. The caller has checked that the keyring is home's. Home's key need not continue an outdated one.
     pub(crate) fn receive(
         &mut self,
         shared: &mut Shared,
         (custodians, access): (&Custodians, &Access),
         entry: Entry,
-        copy: &KeyCopy,
+        (copy, is_outdated): (&KeyCopy, bool),
     ) -> Result<(), Refusal> {
-        let mut key = self.merged(shared.audit.next(), entry, copy);
-        self.check_copy(shared, custodians, &key, copy)?;
+        let current = self.by_id(copy.info.id).filter(|_| !is_outdated);
+        let mut key = Self::merged((shared.audit.next(), entry), current, copy);
+        self.check_copy(shared, custodians, (current, &key), copy)?;
         if let Some(ours) = self
             .by_id(key.info.id)
             .filter(|_| shared.has(Feature::Merges))
@@ -43,11 +45,17 @@ impl Keys {
             key.info.last_lost = key.info.last_lost.max(ours.info.last_lost);
         }
         let (id, name) = (key.info.id, key.info.name.clone());
-        let earlier = self.take_out(shared, entry, id);
+        if is_outdated {
+            self.remove_data_keys_outside(shared, &key);
+        }
+        let mut earlier = self.take_out(shared, entry, id);
         let mut changes = state_changes(earlier.as_ref(), &key);
         key.record_destructions(shared, entry, &mut changes);
         if let Some(earlier) = &earlier {
             Self::erase_replaced(shared, entry, earlier, &key);
+        }
+        if let Some(outdated) = earlier.take_if(|_| is_outdated) {
+            shared.rows.remove_key(&outdated);
         }
         shared.rows.save_key(&key.info);
         for (number, version) in key.versions.iter() {
@@ -66,6 +74,31 @@ impl Keys {
         }
         self.record_received(shared, (entry, access), &name, changes);
         Ok(())
+    }
+
+    /// Removes the data keys under versions that `key` lacks. Home has destroyed them, or they were destroyed here.
+    fn remove_data_keys_outside(&mut self, shared: &mut Shared, key: &Key) {
+        let versions = self.registered.counts_of(key.info.id);
+        let lacking = versions.filter(|(number, _)| key.versions.get(*number).is_none());
+        let data_keys = lacking.flat_map(|(number, _)| self.registered.under(key.info.id, number));
+        for id in data_keys.map(|(id, _)| id).collect::<Vec<_>>() {
+            self.remove_data_key(shared, id);
+        }
+    }
+
+    /// The data key that has lost a unique label at home may come later than the one that has got it.
+    fn free_labels(&mut self, shared: &mut Shared, new: &DataKey) {
+        for label in new.unique_labels() {
+            let holder = self.data_key_labelled(new.key, label);
+            if let Some(id) = holder
+                && let Some(mut holder) = self.remove_data_key(shared, id)
+            {
+                let lost = [label.to_owned()].into();
+                let left = (holder.labels).changed(&Labels::default(), &lost, shared.level);
+                holder.labels = left.unwrap_or_default();
+                self.put_data_key(shared, id, holder);
+            }
+        }
     }
 
     /// `None` deletes the data key.
@@ -111,6 +144,9 @@ impl Keys {
             shared.spend(id, Spent::Deleted);
         }
         if let Some(new) = new {
+            if shared.has(Feature::Merges) {
+                self.free_labels(shared, new);
+            }
             let revision = entry.revision;
             self.put_data_key(
                 shared,
@@ -220,8 +256,11 @@ impl Keys {
     }
 
     /// Home's key, with this cluster's revisions, records and counts. Material that is here already stays as it is.
-    fn merged(&self, record: AuditSequence, entry: Entry, copy: &KeyCopy) -> Key {
-        let earlier = self.by_id(copy.info.id);
+    fn merged(
+        (record, entry): (AuditSequence, Entry),
+        earlier: Option<&Key>,
+        copy: &KeyCopy,
+    ) -> Key {
         let local = |theirs: &mut Option<Box<Destruction>>, ours: Option<&Destruction>| {
             if let Some(it) = theirs {
                 let revision = entry.revision;
@@ -260,14 +299,14 @@ impl Keys {
         &self,
         shared: &Shared,
         custodians: &Custodians,
-        key: &Key,
+        (current, key): (Option<&Key>, &Key),
         copy: &KeyCopy,
     ) -> Result<(), Refusal> {
         let (name, earlier) = (&key.info.name, self.by_id(key.info.id));
         let keyring = name.keyring();
         let continues = |it: &Key| {
             let mut numbers = it.versions.iter().map(|(number, _)| number);
-            it.info.name.keyring() == keyring && numbers.all(|it| key.versions.get(it).is_some())
+            numbers.all(|it| key.versions.get(it).is_some())
         };
         let names = || copy.aliases.iter().map(|(it, _)| it).chain([name]);
         let is_alias = |(it, _): &(KeyName, _)| it.keyring() == keyring && !it.is_like(name);
@@ -281,7 +320,8 @@ impl Keys {
         };
         let next = key.info.next_primary();
         if key.check().is_err()
-            || !earlier.is_none_or(continues)
+            || earlier.is_some_and(|it| it.info.name.keyring() != keyring)
+            || !current.is_none_or(continues)
             || next.is_some_and(|it| key.versions.get(it).is_none())
             || copy.aliases.len() > ALIASES_PER_KEY_MAX
             || !copy.aliases.iter().all(is_alias)
@@ -293,7 +333,7 @@ impl Keys {
         if earlier.is_none() {
             shared.capacity.check_share(SharedThing::Keys, &keyring)?;
         }
-        let is_new = |number| earlier.is_none_or(|it| it.versions.get(number).is_none());
+        let is_new = |number| current.is_none_or(|it| it.versions.get(number).is_none());
         let new = key.versions.iter().filter(|(number, _)| is_new(*number));
         new.filter_map(|(_, it)| it.wrapped.as_ref())
             .try_for_each(|it| custodians.check_kek(it))

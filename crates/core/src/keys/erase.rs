@@ -29,14 +29,18 @@ impl Keys {
         shared.erasures.begin(entry, cause);
     }
 
-    /// In a region: removes a keyring of home with all that is in it.
-    pub(crate) fn erase_keyring(
+    /// In a region: removes the chosen keys of a keyring of home, with their data keys.
+    pub(crate) fn erase_keys(
         &mut self,
         shared: &mut Shared,
         (entry, cause): (Entry, Cause),
         keyring: &KeyringName,
+        is_chosen: impl Fn(&Key) -> bool,
     ) {
-        for (id, _) in self.all_of(keyring) {
+        let prefix = format!("{keyring}/");
+        let keys = self.list(&prefix, None);
+        let chosen = keys.filter(|it| is_chosen(it)).map(|it| it.info.id);
+        for id in chosen.collect::<Vec<_>>() {
             let data_keys = self.data_keys_of(id, None).map(|(it, _)| it);
             for data_key in data_keys.collect::<Vec<_>>() {
                 self.remove_data_key(shared, data_key);

@@ -95,7 +95,7 @@ pub enum PairRefusal {
     )]
     AwaitsSites(String),
     #[error(
-        "this site has given all its keys to home in a merge, and has no new copy yet: bring home back, or restore a backup of either site"
+        "this region is fetching its keys again, and has none yet: take over in the other site of the pair, or restore a backup"
     )]
     BetweenCopies,
 }

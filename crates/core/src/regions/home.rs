@@ -89,6 +89,8 @@ pub struct MergeFields {
     pub(crate) terms: BTreeMap<KeyringName, ShareTerms>,
     /// The other site of a pair that new secrets have ended. The takeovers of both sites still count, in the order of their epochs.
     pub(crate) former: Option<Box<Partner>>,
+    /// The keyrings whose keys home is replacing. Each has the entry at which home had all their material.
+    pub(crate) outdated: BTreeMap<KeyringName, Revision>,
     later: Later<()>,
 }
 
@@ -179,7 +181,17 @@ impl Home {
     /// Returns whether there was such a keyring.
     pub(crate) fn forget(&mut self, keyring: &KeyringName) -> bool {
         self.later.first_shares.remove(keyring);
+        self.merging_mut().outdated.remove(keyring);
         self.keyrings.remove(keyring).is_some()
+    }
+
+    /// From now on, this site asks as if it had no keyring.
+    pub(crate) fn mark_outdated(&mut self, now: Revision) {
+        self.later.first_shares.clear();
+        for (keyring, position) in &mut self.keyrings {
+            *position = Position::UNLISTED;
+            self.later.later.outdated.insert(keyring.clone(), now);
+        }
     }
 
     /// Makes the copies unusable, until a home has shown that it has their keys.
@@ -285,6 +297,8 @@ impl Home {
     /// The parts of a request that say how far the copy is.
     pub(crate) fn request(&self) -> Request {
         let (keys, partner) = (self.credential_keys.as_ref(), self.later.partner.as_ref());
+        let mut keyrings = self.keyrings.clone();
+        keyrings.retain(|_, it| *it != Position::UNLISTED);
         Request {
             later: Later(RequestFields {
                 credential_keys: keys.map_or_default(|it| it.id),
@@ -298,7 +312,7 @@ impl Home {
             above: self.above,
             contact: self.contact.digest(),
             has_service_key: self.service_key.is_some(),
-            keyrings: self.keyrings.clone(),
+            keyrings,
             refused: self.refused.clone(),
             ..Request::default()
         }

@@ -179,6 +179,19 @@ pub struct Moved {
 encoded!(Offer, Request, Reply, HandBack);
 
 impl Position {
+    /// Of an outdated copy, until home has listed its shares.
+    pub(crate) const UNLISTED: Self = Self {
+        share: Revision(u64::MAX),
+        rules: Revision(0),
+        cursor: Cursor::Start,
+        whole: Revision(0),
+    };
+
+    /// Whether the first copy is complete.
+    pub fn is_complete(&self) -> bool {
+        self.whole > Revision(0)
+    }
+
     /// A copy that has everything of the entry that made the share.
     pub(crate) fn at(share: Revision) -> Self {
         Self {

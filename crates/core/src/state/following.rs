@@ -171,9 +171,13 @@ impl State {
                 (home.listed, home.quota_percent) = (*revision, *quota_percent);
                 home.merging_mut().was_home = false;
                 self.end_split(entry, "home has all that this site had".to_owned());
-                self.list_shares(entry, home, keyrings);
                 if *revision > Revision(0) {
+                    self.list_shares(entry, home, keyrings);
                     home.later.reserved.clear();
+                } else if home.later.partner.is_some() && self.has(Feature::Merges) {
+                    self.mark_copies_outdated(entry, home);
+                } else {
+                    self.list_shares(entry, home, keyrings);
                 }
             }
             Update::Rules { add, remove } if self.are_home_rules(home, add, remove) => {
@@ -193,11 +197,12 @@ impl State {
             }
             Update::EndLogins => self.logins.end_logins_of_home(&mut self.shared),
             Update::Key(copy) if home.keyrings.contains_key(&copy.info.name.keyring()) => {
+                let is_outdated = (home.merging().outdated).contains_key(&copy.info.name.keyring());
                 self.keys.receive(
                     &mut self.shared,
                     (&self.custodians, &self.access),
                     entry,
-                    copy,
+                    (copy, is_outdated),
                 )?;
             }
             Update::DataKey(id, new) => {
@@ -210,7 +215,10 @@ impl State {
                 )?;
             }
             Update::Position(keyring, position) => match home.keyrings.get_mut(keyring) {
-                Some(ours) if ours.share == position.share => ours.clone_from(position),
+                Some(ours) if ours.share == position.share => {
+                    ours.clone_from(position);
+                    self.finish_replacing(entry, home, (keyring, position))?;
+                }
                 Some(_) | None => return misfit("a keyring that is not shared"),
             },
             Update::OtherSite(other) if other.as_ref().is_none_or(|it| it.is_bounded()) => {
@@ -243,7 +251,9 @@ impl State {
         shares: &BTreeMap<KeyringName, Revision>,
     ) {
         for (keyring, position) in home.keyrings.clone() {
-            if shares.get(&keyring) != Some(&position.share) {
+            let stays =
+                |share: &Revision| *share == position.share || position == Position::UNLISTED;
+            if !shares.get(&keyring).is_some_and(stays) {
                 self.give_up((entry, Cause::Unshare), home, &keyring);
             }
         }
@@ -252,7 +262,8 @@ impl State {
             (home.service_key, home.credential_keys) = (None, None);
         }
         for (keyring, share) in shares {
-            if home.keyrings.contains_key(keyring) {
+            let held = home.keyrings.get(keyring);
+            if held.is_some_and(|it| it.share == *share) {
                 continue;
             }
             let has_keys = self
@@ -260,7 +271,7 @@ impl State {
                 .list(&format!("{keyring}/"), None)
                 .next()
                 .is_some();
-            if has_keys || self.access.count_on(keyring.as_str()) > 0 {
+            if held.is_none() && (has_keys || self.access.count_on(keyring.as_str()) > 0) {
                 home.refused.insert(keyring.clone());
             } else {
                 let position = Position {

@@ -37,6 +37,7 @@ mod recovery;
 mod regions;
 #[cfg(test)]
 mod released;
+mod replacing;
 mod restore;
 mod returning;
 mod rewraps;

@@ -114,7 +114,7 @@ impl State {
                     .forget_keyring(&mut self.shared, keyring.as_str());
             }
             self.keys
-                .erase_keyring(&mut self.shared, (entry, cause), keyring);
+                .erase_keys(&mut self.shared, (entry, cause), keyring, |_| true);
             let rules = self.access.followed().rules_on(keyring.as_str());
             let rules = rules.cloned().collect();
             self.change_home_rules(entry, home, &rules, &BTreeSet::new());

@@ -15,6 +15,7 @@ mod merging;
 mod pairing;
 mod parting;
 mod quotas;
+mod replacing;
 mod role;
 mod second_site;
 mod sharing;

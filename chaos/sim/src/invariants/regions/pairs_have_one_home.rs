@@ -5,7 +5,8 @@ use crate::world::machine::Machine;
 use crate::world::regions::{STANDBY, World, other};
 use crate::world::trace::describe;
 use conclave_checker::invariants::Violation;
-use conclave_core::{AuditOperation as Op, AuditRecord, AuditSequence, State};
+use conclave_core::regions::Home;
+use conclave_core::{AuditOperation as Op, AuditRecord, AuditSequence, Feature, Key, State};
 use conclave_raft::Replica;
 use prost::Message as _;
 use std::time::Duration;
@@ -24,6 +25,7 @@ pub(crate) fn check(world: &World, at: Duration) -> Result<(), Violation> {
         }
         if place <= STANDBY {
             replica.with_state(|state| check_site(world, place, state))?;
+            replica.with_state(|state| check_return(world, place, state))?;
         }
     }
     let roles = world.roles.lock();
@@ -39,10 +41,7 @@ pub(crate) fn check(world: &World, at: Duration) -> Result<(), Violation> {
 pub(crate) fn has_heard_of_takeover(machine: &Machine) -> bool {
     let has_heard = |state: &State| {
         let regions = state.regions();
-        regions.fence().is_some()
-            || regions
-                .home()
-                .is_some_and(conclave_core::regions::Home::keeps_keys_of_another)
+        regions.fence().is_some() || regions.home().is_some_and(Home::keeps_keys_of_another)
     };
     machine.replica().is_some_and(|it| it.with_state(has_heard))
 }
@@ -86,6 +85,33 @@ fn check_site(world: &World, site: usize, state: &State) -> Result<(), Violation
     let ((invariant, reason), name) = (why.words(), world.sites[site].name);
     let detail = format!("{name} {reason}, and lacks key {key}, whose creation was acknowledged");
     Err(broken(invariant, "P2", detail))
+}
+
+/// Home may be lost in any moment of a return.
+fn check_return(world: &World, site: usize, state: &State) -> Result<(), Violation> {
+    let brought = &mut world.roles.lock().brought[site];
+    let is_returning = |home: &&Home| {
+        let is_copying = |name| home.keyrings.get(name).is_none_or(|it| !it.is_complete());
+        let is_standby = !home.has_taken_over && home.later.partner.is_some();
+        is_standby && (home.keeps_keys_of_another() || home.leased().any(is_copying))
+    };
+    let home = state.regions().home().filter(is_returning);
+    let Some(home) = home.filter(|_| state.has(Feature::Merges)) else {
+        brought.clear();
+        return Ok(());
+    };
+    if home.keeps_keys_of_another() {
+        let has_material = |key: &&Key| key.versions.iter().any(|(_, it)| it.wrapped.is_some());
+        let keys = state.keys().list("", None).filter(has_material);
+        *brought = keys.map(|it| (it.info.id, it.info.name.clone())).collect();
+    }
+    let mut shared = brought.iter().filter(|it| home.is_leased(&it.1.keyring()));
+    let Some((_, key)) = shared.find(|it| state.keys().by_id(it.0).is_none()) else {
+        return Ok(());
+    };
+    let name = world.sites[site].name;
+    let detail = format!("{name} has erased key {key} before it has home's copy");
+    Err(broken("returns_leave_two_copies", "P2", detail))
 }
 
 /// The replica with the longest audit log, and the length of this log.

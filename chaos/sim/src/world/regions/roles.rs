@@ -1,6 +1,6 @@
 //! Which site of a pair is home, and which keys each site must have. Workloads note the keys, and an invariant checks them.
 
-use conclave_core::{KeyName, State};
+use conclave_core::{KeyId, KeyName, State};
 
 /// What the sites have committed, as far as any node has applied it.
 #[derive(Default)]
@@ -17,6 +17,8 @@ pub(crate) struct Roles {
     acknowledged: Vec<KeyName>,
     /// The keys that each site must have now, and why.
     pub(crate) owed: [Vec<(KeyName, Debt)>; 2],
+    /// The keys with material that each site has brought to its return, until it has a new copy.
+    pub(crate) brought: [Vec<(KeyId, KeyName)>; 2],
 }
 
 /// Why a site must have a key.

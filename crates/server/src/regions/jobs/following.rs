@@ -357,7 +357,7 @@ fn lags(state: &State, grants: &Grants) -> bool {
         .into_iter()
         .flat_map(|it| &it.keyrings);
     keyrings.any(|(keyring, it)| {
-        it.whole > Revision(0)
+        it.is_complete()
             && grants
                 .get(keyring)
                 .is_some_and(|(_, grant)| it.whole < grant.changed)

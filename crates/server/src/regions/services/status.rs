@@ -206,10 +206,10 @@ pub(super) fn home_status(context: &NodeContext, state: &State) -> Option<wire::
     let state_of = |it: &Position| {
         if keeps_keys {
             SharedKeyringState::Kept
-        } else if it.whole == Revision(0) {
-            SharedKeyringState::Copying
-        } else {
+        } else if it.is_complete() {
             SharedKeyringState::Shared
+        } else {
+            SharedKeyringState::Copying
         }
     };
     let accepted = home

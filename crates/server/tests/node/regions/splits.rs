@@ -21,7 +21,7 @@ pub(super) async fn lose_home(main: &mut World, eu: &mut World) {
 }
 
 /// Returns the difference that the custodians of both sites have signed.
-pub(super) async fn merge(home: &World, returning: &World) -> Vec<String> {
+pub(super) async fn sign_merge(home: &World, returning: &World) -> Vec<String> {
     eventually("both sites show the merge", async || {
         let (ours, theirs) = (home.pair().await, returning.pair().await);
         ours.is_merge && !ours.decision.is_empty() && theirs.is_merge
@@ -31,6 +31,12 @@ pub(super) async fn merge(home: &World, returning: &World) -> Vec<String> {
     assert_eq!(returning.pair().await.differences, shown);
     returning.approve_site(home).await;
     home.approve_site(returning).await;
+    shown
+}
+
+/// Like [`sign_merge`], and waits until the returning site serves again.
+pub(super) async fn merge(home: &World, returning: &World) -> Vec<String> {
+    let shown = sign_merge(home, returning).await;
     eventually("the split has ended", async || {
         let status = home.region_status().await;
         status.split.is_none() && home.pair().await.state() == PairState::Paired

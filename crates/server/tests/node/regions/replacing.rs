@@ -1,0 +1,128 @@
+//! After a merge, home's keys replace those of the returning site, which is never without them.
+
+use super::KEY;
+use super::sites::{check_rows, paired_sites};
+use super::splits::{
+    OTHER, come_back, create, destroy, lose_home, lose_standby, sign_merge, state_of,
+};
+use crate::data_keys::{delete, get, open, register};
+use crate::keys::{Step, pairs};
+use crate::world::{World, assert_reason, eventually};
+use conclave_core::KeyName;
+use conclave_core::regions::Home;
+use conclave_proto::v1::{self as wire, KeyState};
+use std::time::Duration;
+use tokio::task::yield_now;
+use tokio::time::advance;
+
+/// Stops `home` in the very moment in which the other site has come this far.
+async fn stop_at(home: &mut World, returning: &World, is_due: fn(&Home) -> bool) {
+    for turn in 1..10_000_000 {
+        if returning.with_state(|state| state.regions().home().is_some_and(is_due)) {
+            home.fill_disk(true);
+            home.stop().await;
+            return home.fill_disk(false);
+        }
+        yield_now().await;
+        if turn % 100 == 0 {
+            advance(Duration::from_millis(1)).await;
+        }
+    }
+    panic!("the return does not come this far");
+}
+
+/// Registers a data key with a unique label. The ids of some requests sort before those of others.
+async fn register_as(site: &World, request: u8, label: &str) -> Vec<u8> {
+    let request = wire::GenerateDataKeyRequest {
+        request_id: vec![request; 16],
+        key: KEY.to_owned(),
+        labels: pairs(&[(label, "x")]),
+        register: true,
+        life: Some(wire::DataKeyLife::default()),
+        ..Default::default()
+    };
+    let made = site.crypto("app").generate_data_key(request).await;
+    made.unwrap().into_inner().data_key_id
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_key_is_lost_with_the_new_home_in_the_middle_of_a_return() {
+    let has_given_all: fn(&Home) -> bool =
+        |home| !home.has_taken_over && !home.keeps_keys_of_another();
+    let has_shares = |home: &Home| {
+        let mut shares = home.keyrings.values().map(|position| position.share.0);
+        !home.has_taken_over && shares.any(|share| (1..u64::MAX).contains(&share))
+    };
+    for is_due in [has_given_all, has_shares] {
+        let (mut main, mut eu) = paired_sites().await;
+        create(&main, OTHER).await;
+        let ciphertext = main.encrypt("app", KEY, b"x").await.unwrap();
+        let data_key = register(&main, KEY).await;
+        lose_standby(&main, &mut eu).await;
+        lose_home(&mut main, &mut eu).await;
+        eu.step(OTHER, Step::Disable).await.unwrap();
+        main.run_unsealed().await;
+        sign_merge(&eu, &main).await;
+        stop_at(&mut eu, &main, is_due).await;
+        let is_copying = |home: &Home| home.keyrings.values().all(|it| !it.is_complete());
+        assert!(main.with_state(|state| state.regions().home().is_some_and(is_copying)));
+        check_rows(&[&main]).await;
+
+        main.take_over(0).await.unwrap();
+        eventually("the site takes over", async || {
+            main.take_over(1).await.is_ok_and(|it| it.taken_over)
+        })
+        .await;
+        main.decrypt("app", &ciphertext).await.unwrap();
+        let opened = open(&main, &data_key.data_key_id, &[]).await.unwrap();
+        assert_eq!(opened.plaintext, data_key.plaintext);
+
+        come_back(&mut eu, &main).await;
+        for site in [&main, &eu] {
+            assert_eq!(state_of(site, OTHER).await, KeyState::Disabled);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_outlasts_a_return_that_home_has_ended() {
+    let (mut main, mut eu) = paired_sites().await;
+    create(&main, OTHER).await;
+    let deleted = register(&main, KEY).await.data_key_id;
+    lose_standby(&main, &mut eu).await;
+    main.rotate(OTHER).await;
+    register(&main, OTHER).await;
+    lose_home(&mut main, &mut eu).await;
+    delete(&eu, "admin", &deleted).await.unwrap();
+    destroy(&eu, OTHER).await;
+
+    come_back(&mut main, &eu).await;
+    assert_reason(get(&main, &deleted).await, "DATA_KEY_NOT_FOUND");
+    let key = main.key(OTHER).await;
+    assert_eq!((key.state(), key.versions.len()), (KeyState::Destroyed, 1));
+    assert_eq!(main.count_of("DropKeyring").await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_unique_label_names_the_data_key_of_home() {
+    let (mut main, mut eu) = paired_sites().await;
+    let labels: Vec<_> = (1..=6).map(|it| format!("unique:{it}")).collect();
+    lose_standby(&main, &mut eu).await;
+    for (request, label) in (1..).zip(&labels) {
+        register_as(&main, request, label).await;
+    }
+    lose_home(&mut main, &mut eu).await;
+    let mut holders = Vec::new();
+    for (request, label) in (11..).zip(&labels) {
+        holders.push(register_as(&eu, request, label).await);
+    }
+
+    come_back(&mut main, &eu).await;
+    for (label, holder) in labels.iter().zip(holders) {
+        let found = main.with_state(|state| {
+            let key = state.keys().get(&KeyName::new(KEY).ok()?)?;
+            state.keys().data_key_labelled(key.info.id, label)
+        });
+        assert_eq!(found.unwrap().as_bytes().as_slice(), holder);
+    }
+}
