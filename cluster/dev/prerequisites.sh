@@ -27,6 +27,8 @@
 #   prerequisites.sh browser           the modules for the tests of the console
 #   prerequisites.sh modules           the modules with ESLint, tsc and buf
 set -euo pipefail
+# Make's job server is closed to this script, and cargo would warn of that.
+unset MAKEFLAGS
 shopt -s nullglob
 
 readonly tools=$HOME/.cache/conclave/tools nextest=0.9.132 mdbook=0.5.2
@@ -394,7 +396,7 @@ modules)
 esac
 
 has cargo || fail "cargo is missing: install Rust with https://rustup.rs, open a new shell, and try again"
-(($(MAKEFLAGS='' cargo --version | cut -d. -f2) >= 100)) || fail "Conclave needs Rust 1.100 or newer: run rustup update"
+(($(cargo --version | cut -d. -f2) >= 100)) || fail "Conclave needs Rust 1.100 or newer: run rustup update"
 
 if [[ $purpose == check || $purpose == test ]]; then
     cargo clippy --version >/dev/null || fail "clippy is missing: run rustup component add clippy"
