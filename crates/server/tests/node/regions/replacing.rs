@@ -89,6 +89,10 @@ async fn nothing_outlasts_a_return_that_home_has_ended() {
     let (mut main, mut eu) = paired_sites().await;
     create(&main, OTHER).await;
     let deleted = register(&main, KEY).await.data_key_id;
+    eventually("the standby has the data key", async || {
+        get(&eu, &deleted).await.is_ok()
+    })
+    .await;
     lose_standby(&main, &mut eu).await;
     main.rotate(OTHER).await;
     register(&main, OTHER).await;
