@@ -133,18 +133,15 @@ class Kmip(Counting, KmipCase):
         self.assertEqual([it.DATA for it in opened], [b"%d" % it for it in range(100)])
 
     def test_get_attributes_share_entries_and_see_what_an_earlier_item_changes(self):
-        def entries_of_a_batch():
-            one = T.UNIQUE_IDENTIFIER(self.kmip.create(ACTIVE))
-            before, reads = rounds()[0], [("GET_ATTRIBUTES", one)] * 50
-            answers = self.kmip.batch([*reads, ("GET", one), *reads])
-            entries = rounds()[0] - before
-            first, last = bytes(answers[0]), bytes(self.kmip("GET_ATTRIBUTES", one))
-            self.assertNotEqual(first, last, "Get ends Fresh")
-            self.assertEqual([bytes(it) for it in answers[:50] + answers[51:]], [first] * 50 + [last] * 50)
-            return entries
-
-        # On a busy machine, fewer items arrive during one commit.
-        self.assertLess(min(entries_of_a_batch() for _ in range(5)), 60)
+        one = T.UNIQUE_IDENTIFIER(self.kmip.create(ACTIVE))
+        before, reads = rounds(), [("GET_ATTRIBUTES", one)] * 50
+        answers = self.kmip.batch([*reads, ("GET", one), *reads])
+        entries, read_indexes = (after - it for it, after in zip(before, rounds(), strict=True))
+        self.assertLess(entries, 60)
+        self.assertLess(read_indexes, 60)
+        first, last = bytes(answers[0]), bytes(self.kmip("GET_ATTRIBUTES", one))
+        self.assertNotEqual(first, last, "Get ends Fresh")
+        self.assertEqual([bytes(it) for it in answers[:50] + answers[51:]], [first] * 50 + [last] * 50)
 
     def test_a_key_that_stays_inside(self):
         self.allow("admin")

@@ -70,6 +70,8 @@ impl<'a> Ahead<'a> {
         }
         let (operation, payload) = may_begin(self.begun.len())?;
         let place = call.node.place_ahead(call.keyring())?;
+        // Get Attributes runs ahead only of its like.
+        let has_caught_up = operation == Operation::GetAttributes && !self.begun.is_empty();
         let (attempt, (turn, awaited)) = (Attempt::with_free_reads(), oneshot::channel());
         self.begun.push_back(Begun {
             attempt: attempt.clone(),
@@ -78,6 +80,7 @@ impl<'a> Ahead<'a> {
         });
         let mut call = Call {
             turn: Some(awaited.shared()),
+            has_caught_up,
             ..call.clone()
         };
         let work = async move { call.run(attempt, operation, payload).await };

@@ -100,6 +100,8 @@ pub(crate) struct Call<'a> {
     pub(crate) placeholder: Option<String>,
     /// For an item that runs ahead: ends when all earlier items have their answers, and the batch goes on.
     pub(crate) turn: Option<Shared<oneshot::Receiver<()>>>,
+    /// An earlier item has read linearizably, and the batch has changed nothing since.
+    pub(crate) has_caught_up: bool,
 }
 
 /// The material of a new data key.
@@ -159,6 +161,7 @@ impl<'a> Call<'a> {
             version,
             placeholder: None,
             turn: None,
+            has_caught_up: false,
         }
     }
 
@@ -225,7 +228,7 @@ impl<'a> Call<'a> {
             return Ok(self.key(name).await?);
         }
         if let Some(data_key_id) = uuid::parse(id).map(Vec::from) {
-            match ask!(self.keys.get_data_key(GetDataKeyRequest { data_key_id })) {
+            match self.data_key(data_key_id).await {
                 Ok(it) if it.key == self.wrapping_key => {
                     return Ok(Object::of_data_key(it).filter(|it| it.id == id));
                 }
@@ -237,6 +240,23 @@ impl<'a> Call<'a> {
             }
         }
         self.labelled(format!("{}{id}", label::IMPORTED)).await
+    }
+
+    async fn data_key(&self, data_key_id: Vec<u8>) -> std::result::Result<v1::DataKey, Status> {
+        // Only a linearizable read waits until the regions know that a data key ends.
+        let ends = |life: &v1::DataKeyLife| life.deactivate_at.or(life.compromised_at).is_some();
+        if self.has_caught_up {
+            let request = self.caller.request(v1::GetDataKeyRequest {
+                data_key_id: data_key_id.clone(),
+                consistency: v1::ReadConsistency::Local.into(),
+            });
+            if let Ok(found) = self.node.keys().get_data_key(request).await
+                && !found.get_ref().life.as_ref().is_some_and(ends)
+            {
+                return Ok(found.into_inner());
+            }
+        }
+        ask!(self.keys.get_data_key(GetDataKeyRequest { data_key_id }))
     }
 
     /// The object that is a key with this `Name`.
