@@ -76,6 +76,24 @@ impl Keys {
         Ok(())
     }
 
+    /// Home's key, but with this site's own versions where home has ended one that wraps data keys here. Their new wrappings come later.
+    pub(crate) fn with_needed_versions(&self, copy: &KeyCopy) -> KeyCopy {
+        let (mut copy, id) = (copy.clone(), copy.info.id);
+        let ours = self
+            .by_id(id)
+            .filter(|_| copy.info.state != KeyState::Destroyed);
+        for (number, theirs) in &mut copy.versions {
+            if matches!(theirs.state, KeyState::Deactivated | KeyState::Destroyed)
+                && self.data_key_count(id, *number) > 0
+                && let Some(needed) = ours.and_then(|key| key.versions.get(*number))
+                && needed.state.processes()
+            {
+                theirs.clone_from(needed);
+            }
+        }
+        copy
+    }
+
     /// Removes the data keys under versions that `key` lacks. Home has destroyed them, or they were destroyed here.
     fn remove_data_keys_outside(&mut self, shared: &mut Shared, key: &Key) {
         let versions = self.registered.counts_of(key.info.id);

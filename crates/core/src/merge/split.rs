@@ -22,6 +22,9 @@ pub struct Split {
     pub(crate) first_record: AuditSequence,
     /// What the custodians have agreed to erase when the other site of the pair has returned.
     pub(crate) erasures: BTreeSet<Erasure>,
+    /// Set if this site was restored during the split. The other site of the pair may have returned in the lost time, and then has a copy
+    /// that is newer than this entry.
+    pub(crate) restored_after: Option<Revision>,
     pub(crate) later: Later<()>,
 }
 

@@ -89,9 +89,17 @@ pub struct MergeFields {
     pub(crate) terms: BTreeMap<KeyringName, ShareTerms>,
     /// The other site of a pair that new secrets have ended. The takeovers of both sites still count, in the order of their epochs.
     pub(crate) former: Option<Box<Partner>>,
-    /// The keyrings whose keys home is replacing. Each has the entry at which home had all their material.
-    pub(crate) outdated: BTreeMap<KeyringName, Revision>,
+    /// The keyrings whose keys home is replacing.
+    pub(crate) outdated: BTreeMap<KeyringName, Outdated>,
     later: Later<()>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Outdated {
+    /// The entry at which home had all material of the keyring.
+    pub(crate) since: Revision,
+    /// Home has ended versions that data keys here still needed.
+    pub(crate) has_spared_versions: bool,
 }
 
 /// The votes of a region's custodians. Each is about one home and one copy, so it ends when either changes.
@@ -186,12 +194,22 @@ impl Home {
     }
 
     /// From now on, this site asks as if it had no keyring.
-    pub(crate) fn mark_outdated(&mut self, now: Revision) {
+    pub(crate) fn mark_outdated(&mut self, since: Revision) {
+        let outdated = Outdated {
+            since,
+            has_spared_versions: false,
+        };
         self.later.first_shares.clear();
         for (keyring, position) in &mut self.keyrings {
             *position = Position::UNLISTED;
-            self.later.later.outdated.insert(keyring.clone(), now);
+            self.later.later.outdated.insert(keyring.clone(), outdated);
         }
+    }
+
+    /// The site's own changes count as long as some copy may still have them.
+    pub(crate) fn forget_own_changes_if_replaced(&mut self) {
+        let is_replaced = self.keyrings.values().all(Position::is_complete);
+        self.merging_mut().was_home &= !is_replaced;
     }
 
     /// Makes the copies unusable, until a home has shown that it has their keys.

@@ -223,17 +223,14 @@ impl Regions {
         let keyring =
             KeyringName::new(&record.keyring).map_err(|_| record.unreadable("keyring"))?;
         // Nodes tell shares apart by their ids, and links by their fingerprints.
-        let unknown = || {
-            Link::new(
-                Offer {
-                    audit_key: region,
-                    ..Offer::default()
-                },
-                0,
-                false,
-                now,
-            )
+        let unknown = Offer {
+            audit_key: region,
+            ..Offer::default()
         };
+        let partner = self.partner().filter(|_| shared.has(Feature::Merges));
+        let partner = partner.filter(|it| it.name == name);
+        let offer = partner.map_or(unknown, |it| it.proof.offer.clone());
+        let unknown = || Link::new(offer, 0, false, now);
         let mut link = self.links.get(&name).cloned().unwrap_or_else(unknown);
         let id = (1..u64::MAX)
             .map(Revision)

@@ -169,7 +169,6 @@ impl State {
                 quota_percent,
             } if keyrings.len() <= SHARES_MAX => {
                 (home.listed, home.quota_percent) = (*revision, *quota_percent);
-                home.merging_mut().was_home = false;
                 self.end_split(entry, "home has all that this site had".to_owned());
                 if *revision > Revision(0) {
                     self.list_shares(entry, home, keyrings);
@@ -179,6 +178,7 @@ impl State {
                 } else {
                     self.list_shares(entry, home, keyrings);
                 }
+                home.forget_own_changes_if_replaced();
             }
             Update::Rules { add, remove } if self.are_home_rules(home, add, remove) => {
                 self.receive_rules(entry, home, add, remove);
@@ -197,13 +197,7 @@ impl State {
             }
             Update::EndLogins => self.logins.end_logins_of_home(&mut self.shared),
             Update::Key(copy) if home.keyrings.contains_key(&copy.info.name.keyring()) => {
-                let is_outdated = (home.merging().outdated).contains_key(&copy.info.name.keyring());
-                self.keys.receive(
-                    &mut self.shared,
-                    (&self.custodians, &self.access),
-                    entry,
-                    (copy, is_outdated),
-                )?;
+                self.receive_key(entry, home, copy)?;
             }
             Update::DataKey(id, new) => {
                 self.keys.receive_data_key(
@@ -214,10 +208,9 @@ impl State {
                     new.as_deref(),
                 )?;
             }
-            Update::Position(keyring, position) => match home.keyrings.get_mut(keyring) {
+            Update::Position(keyring, position) => match home.keyrings.get(keyring) {
                 Some(ours) if ours.share == position.share => {
-                    ours.clone_from(position);
-                    self.finish_replacing(entry, home, (keyring, position))?;
+                    self.receive_position(entry, home, keyring, position.clone())?;
                 }
                 Some(_) | None => return misfit("a keyring that is not shared"),
             },

@@ -161,7 +161,8 @@ impl State {
         let own = own.filter(|it| self.access.of_home().is_some_and(|home| !home.contains(it)));
         let own: Vec<_> = own.cloned().collect();
         self.join_rules(entry);
-        let basis = if home.merging().was_home {
+        // Home has merged what an outdated copy has.
+        let basis = if home.merging().was_home && home.keeps_keys_of_another() {
             Basis::Unknown
         } else {
             Basis::Copy

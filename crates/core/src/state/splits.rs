@@ -52,6 +52,7 @@ impl State {
             at,
             first_record: self.shared.audit.next(),
             erasures: BTreeSet::new(),
+            restored_after: None,
             later: Later::default(),
         });
         for (keyring, known) in keyrings {
@@ -110,6 +111,9 @@ impl State {
         let Some(mut split) = self.shared.base.split().filter(|it| it.is_open()).cloned() else {
             return;
         };
+        if split.basis != Basis::Backup && restoration.until.is_none() {
+            split.restored_after.get_or_insert(split.since);
+        }
         (split.since, split.first_record) = (entry.revision, self.shared.audit.next());
         // The last state that the regions had, too, is the one after the records.
         if let Some(newest) = restoration.newest.filter(|_| split.basis < Basis::Copy) {
@@ -156,6 +160,7 @@ impl State {
             *cluster != link.offer.region && (awaited != name || *cluster != ClusterId::default())
         });
         if was_open && self.regions.is_standby(link) {
+            split.restored_after = None;
             for erasure in std::mem::take(&mut split.erasures) {
                 let cause = (entry, &self.access);
                 (self.keys).erase_merged(&mut self.shared, cause, erasure, split.at);

@@ -102,7 +102,11 @@ impl State {
         let known = split.and_then(|it| it.keyrings.get(&page.keyring)).copied();
         // The other site of a pair can only have a copy of this site's own keys.
         let may_be_ahead = ours == Basis::Backup || (ours == Basis::Copy && !is_of_pair);
+        let restored = split
+            .and_then(|it| it.restored_after)
+            .filter(|_| is_of_pair);
         let base = match page.source {
+            Source::Copy(whole) if restored.is_some_and(|it| it < whole) => BaseOf::Home,
             Source::Copy(whole) if may_be_ahead && known < Some(whole) => BaseOf::Home,
             Source::Home(theirs, _) if is_of_pair && theirs >= ours.max(Basis::Backup) => {
                 BaseOf::ReturningSite

@@ -5,20 +5,22 @@ use super::sites::{check_rows, paired_sites};
 use super::splits::{
     OTHER, come_back, create, destroy, lose_home, lose_standby, sign_merge, state_of,
 };
-use crate::data_keys::{delete, get, open, register};
-use crate::keys::{Step, pairs};
+use crate::data_keys::{delete, get, open, policy, register};
+use crate::keys::{DAY_MS, Step, pairs};
 use crate::world::{World, assert_reason, eventually};
-use conclave_core::KeyName;
 use conclave_core::regions::Home;
+use conclave_core::{KeyName, State};
 use conclave_proto::v1::{self as wire, KeyState};
 use std::time::Duration;
 use tokio::task::yield_now;
 use tokio::time::advance;
 
+const GONE: &str = "demo/gone";
+
 /// Stops `home` in the very moment in which the other site has come this far.
-async fn stop_at(home: &mut World, returning: &World, is_due: fn(&Home) -> bool) {
+async fn stop_at(home: &mut World, returning: &World, is_due: impl Fn(&State) -> bool) {
     for turn in 1..10_000_000 {
-        if returning.with_state(|state| state.regions().home().is_some_and(is_due)) {
+        if returning.with_state(&is_due) {
             home.fill_disk(true);
             home.stop().await;
             return home.fill_disk(false);
@@ -29,6 +31,15 @@ async fn stop_at(home: &mut World, returning: &World, is_due: fn(&Home) -> bool)
         }
     }
     panic!("the return does not come this far");
+}
+
+/// Waits until home has been silent for long enough.
+async fn take_over(site: &World) {
+    site.take_over(0).await.unwrap();
+    eventually("the site takes over", async || {
+        site.take_over(1).await.is_ok_and(|it| it.taken_over)
+    })
+    .await;
 }
 
 /// Registers a data key with a unique label. The ids of some requests sort before those of others.
@@ -58,21 +69,21 @@ async fn no_key_is_lost_with_the_new_home_in_the_middle_of_a_return() {
         create(&main, OTHER).await;
         let ciphertext = main.encrypt("app", KEY, b"x").await.unwrap();
         let data_key = register(&main, KEY).await;
+        create(&main, GONE).await;
         lose_standby(&main, &mut eu).await;
+        destroy(&main, GONE).await;
         lose_home(&mut main, &mut eu).await;
         eu.step(OTHER, Step::Disable).await.unwrap();
         main.run_unsealed().await;
         sign_merge(&eu, &main).await;
+        let is_due = |state: &State| state.regions().home().is_some_and(is_due);
         stop_at(&mut eu, &main, is_due).await;
         let is_copying = |home: &Home| home.keyrings.values().all(|it| !it.is_complete());
         assert!(main.with_state(|state| state.regions().home().is_some_and(is_copying)));
         check_rows(&[&main]).await;
 
-        main.take_over(0).await.unwrap();
-        eventually("the site takes over", async || {
-            main.take_over(1).await.is_ok_and(|it| it.taken_over)
-        })
-        .await;
+        take_over(&main).await;
+        assert_eq!(state_of(&main, GONE).await, KeyState::Destroyed);
         main.decrypt("app", &ciphertext).await.unwrap();
         let opened = open(&main, &data_key.data_key_id, &[]).await.unwrap();
         assert_eq!(opened.plaintext, data_key.plaintext);
@@ -81,6 +92,50 @@ async fn no_key_is_lost_with_the_new_home_in_the_middle_of_a_return() {
         for site in [&main, &eu] {
             assert_eq!(state_of(site, OTHER).await, KeyState::Disabled);
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_version_stays_until_its_data_keys_have_their_new_wrappings() {
+    for is_home_lost in [true, false] {
+        let (mut main, mut eu) = paired_sites().await;
+        policy(&main, false, true).await;
+        let data_key = register(&main, KEY).await;
+        let id = &data_key.data_key_id;
+        eventually("the standby has it", async || get(&eu, id).await.is_ok()).await;
+        lose_standby(&main, &mut eu).await;
+        lose_home(&mut main, &mut eu).await;
+        eu.rotate(KEY).await;
+        eventually("the data key is re-wrapped", async || {
+            get(&eu, id).await.unwrap().version > 1
+        })
+        .await;
+        eu.step_version(KEY, 1, Step::ForceDestroy(1))
+            .await
+            .unwrap();
+        eu.clock.advance_ms(2 * DAY_MS);
+        let first_state = async |site: &World| site.key(KEY).await.versions[0].state();
+        eventually("the version is destroyed", async || {
+            first_state(&eu).await == KeyState::Destroyed
+        })
+        .await;
+
+        if is_home_lost {
+            main.run_unsealed().await;
+            sign_merge(&eu, &main).await;
+            let has_two_versions = |state: &State| {
+                let key = state.keys().get(&KeyName::new(KEY).unwrap());
+                key.is_some_and(|it| it.versions.iter().count() == 2)
+            };
+            stop_at(&mut eu, &main, has_two_versions).await;
+            take_over(&main).await;
+            assert_eq!(first_state(&main).await, KeyState::Active);
+        } else {
+            come_back(&mut main, &eu).await;
+            assert_eq!(first_state(&main).await, KeyState::Destroyed);
+        }
+        let opened = open(&main, id, &[]).await.unwrap();
+        assert_eq!(opened.plaintext, data_key.plaintext);
     }
 }
 
