@@ -71,6 +71,29 @@ class Merge(unittest.TestCase):
         self.assertEqual(self.merge(self.home, self.twin, with_fingerprints=True), "")
         self.assertEqual(self.twin("key get pay/second")["state"], "ACTIVE")
 
+    def restore_a_backup_from_before_the_merge(self, with_records):
+        self.home("key create pay/second")
+        self.home("region wait")
+        self.estate.stop("twin")
+        self.home("key disable pay/second")
+        self.estate.stop("home")
+        self.estate.start("twin")
+        self.twin.vote("region take-over")
+        self.estate.back_up("twin")
+        self.estate.start("home")
+        self.merge(self.twin, self.home)
+        self.estate.restore("twin", with_records=with_records)
+        self.merge(self.twin, self.home, with_fingerprints=True)
+        self.assertEqual([site("key get pay/second")["state"] for site in (self.home, self.twin)], ["DISABLED"] * 2)
+
+    @slow
+    def test_a_new_home_that_has_lost_a_merge_gets_its_revocations_again(self):
+        self.restore_a_backup_from_before_the_merge(with_records=False)
+
+    @slow
+    def test_a_new_home_that_has_replayed_a_merge_can_merge_again(self):
+        self.restore_a_backup_from_before_the_merge(with_records=True)
+
     def test_an_old_home_that_is_restored_brings_nothing_outdated_back(self):
         self.home("key create pay/second")
         self.home("key destroy pay/second")

@@ -8,6 +8,7 @@ use super::splits::{
 use crate::data_keys::{delete, get, open, policy, register};
 use crate::keys::{DAY_MS, Step, pairs};
 use crate::world::{World, assert_reason, eventually};
+use conclave_core::limits::FEED_PAGE_BYTES;
 use conclave_core::regions::Home;
 use conclave_core::{KeyName, State};
 use conclave_proto::v1::{self as wire, KeyState};
@@ -17,7 +18,7 @@ use tokio::time::advance;
 
 const GONE: &str = "demo/gone";
 
-/// Stops `home` in the very moment in which the other site has come this far.
+/// Stops `home` within about one reply after the other site has come this far.
 async fn stop_at(home: &mut World, returning: &World, is_due: impl Fn(&State) -> bool) {
     for turn in 1..10_000_000 {
         if returning.with_state(&is_due) {
@@ -40,6 +41,29 @@ async fn take_over(site: &World) {
         site.take_over(1).await.is_ok_and(|it| it.taken_over)
     })
     .await;
+}
+
+/// Data keys that fill several replies, so that a copy has a middle.
+async fn register_many(site: &World) -> Vec<wire::GenerateDataKeyResponse> {
+    let (mut all, long) = (Vec::new(), "x".repeat(8_000));
+    for _ in 0..4 * FEED_PAGE_BYTES / long.len() {
+        let request = wire::GenerateDataKeyRequest {
+            key: KEY.to_owned(),
+            context: pairs(&[("long", &long)]),
+            register: true,
+            ..Default::default()
+        };
+        let made = site.crypto("app").generate_data_key(request).await;
+        all.push(made.unwrap().into_inner());
+    }
+    all
+}
+
+async fn assert_all_open(site: &World, data_keys: &[wire::GenerateDataKeyResponse]) {
+    for data_key in data_keys {
+        let opened = open(site, &data_key.data_key_id, &[]).await.unwrap();
+        assert_eq!(opened.plaintext, data_key.plaintext);
+    }
 }
 
 /// Registers a data key with a unique label. The ids of some requests sort before those of others.
@@ -68,7 +92,7 @@ async fn no_key_is_lost_with_the_new_home_in_the_middle_of_a_return() {
         let (mut main, mut eu) = paired_sites().await;
         create(&main, OTHER).await;
         let ciphertext = main.encrypt("app", KEY, b"x").await.unwrap();
-        let data_key = register(&main, KEY).await;
+        let data_keys = register_many(&main).await;
         create(&main, GONE).await;
         lose_standby(&main, &mut eu).await;
         destroy(&main, GONE).await;
@@ -85,8 +109,7 @@ async fn no_key_is_lost_with_the_new_home_in_the_middle_of_a_return() {
         take_over(&main).await;
         assert_eq!(state_of(&main, GONE).await, KeyState::Destroyed);
         main.decrypt("app", &ciphertext).await.unwrap();
-        let opened = open(&main, &data_key.data_key_id, &[]).await.unwrap();
-        assert_eq!(opened.plaintext, data_key.plaintext);
+        assert_all_open(&main, &data_keys).await;
 
         come_back(&mut eu, &main).await;
         for site in [&main, &eu] {
@@ -100,14 +123,14 @@ async fn a_version_stays_until_its_data_keys_have_their_new_wrappings() {
     for is_home_lost in [true, false] {
         let (mut main, mut eu) = paired_sites().await;
         policy(&main, false, true).await;
-        let data_key = register(&main, KEY).await;
-        let id = &data_key.data_key_id;
-        eventually("the standby has it", async || get(&eu, id).await.is_ok()).await;
+        let data_keys = register_many(&main).await;
+        let last = &data_keys.last().unwrap().data_key_id;
+        eventually("the standby has all", async || get(&eu, last).await.is_ok()).await;
         lose_standby(&main, &mut eu).await;
         lose_home(&mut main, &mut eu).await;
         eu.rotate(KEY).await;
-        eventually("the data key is re-wrapped", async || {
-            get(&eu, id).await.unwrap().version > 1
+        eventually("all are re-wrapped", async || {
+            eu.key(KEY).await.versions[0].data_keys == 0
         })
         .await;
         eu.step_version(KEY, 1, Step::ForceDestroy(1))
@@ -134,8 +157,7 @@ async fn a_version_stays_until_its_data_keys_have_their_new_wrappings() {
             come_back(&mut main, &eu).await;
             assert_eq!(first_state(&main).await, KeyState::Destroyed);
         }
-        let opened = open(&main, id, &[]).await.unwrap();
-        assert_eq!(opened.plaintext, data_key.plaintext);
+        assert_all_open(&main, &data_keys).await;
     }
 }
 
