@@ -9,10 +9,10 @@ use crate::limits::{
     KEYS_EXAMINED_FOR_USES, LINK_COMMIT_PATIENCE, LINK_ENTRY_BYTES, LINK_STALLED_AFTER,
 };
 use conclave_core::limits::USES_REPORTED_MAX;
-use conclave_core::regions::{Grants, Home, Lease, LinkEvent, Reply, Request, Update};
+use conclave_core::regions::{Grants, Home, Lease, LinkEvent, Position, Reply, Request, Update};
 use conclave_core::{
-    Body, ClusterId, Command, KeyId, KeyName, Outcome, Refusal, Revision, State, TimeMs, UptimeMs,
-    VersionNumber,
+    Body, ClusterId, Command, Key, KeyId, KeyName, Outcome, Refusal, Revision, State, TimeMs,
+    UptimeMs, VersionNumber,
 };
 use conclave_keystore::LogToSign;
 use conclave_proto::peer::v1::RenewRequest;
@@ -239,8 +239,15 @@ impl UseScan {
         if after.is_none() {
             (self.since, self.began) = (self.began, state.time());
         }
+        // The uses in an outdated copy are from before the merge, which has judged them.
+        let is_copied = |key: &Key| {
+            let home = state.regions().home().filter(|_| key.info.is_of_home());
+            let position = home.and_then(|it| it.keyrings.get(&key.info.name.keyring()));
+            position.is_some_and(Position::is_complete)
+        };
         for (examined, key) in (1..).zip(state.keys().list("", after.as_ref())) {
-            let versions = key.versions.iter().filter(|_| key.info.is_of_home());
+            let versions = is_copied(key).then(|| key.versions.iter());
+            let versions = versions.into_iter().flatten();
             let uses = versions
                 .filter_map(|(number, it)| Some((key.info.id, number, it.usage.last_use()?)));
             found.extend(
