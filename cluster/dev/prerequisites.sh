@@ -28,7 +28,7 @@
 #   prerequisites.sh modules           the modules with ESLint, tsc and buf
 set -euo pipefail
 # Make's job server is closed to this script, and cargo would warn of that.
-unset MAKEFLAGS
+unset MAKEFLAGS MFLAGS
 shopt -s nullglob
 
 readonly tools=$HOME/.cache/conclave/tools nextest=0.9.132 mdbook=0.5.2
