@@ -206,6 +206,11 @@ impl Home {
         }
     }
 
+    /// From [`Self::mark_outdated`] until home has listed its shares.
+    pub(crate) fn has_handed_back(&self) -> bool {
+        self.keyrings.values().any(|it| *it == Position::UNLISTED)
+    }
+
     /// The site's own changes count as long as some copy may still have them.
     pub(crate) fn forget_own_changes_if_replaced(&mut self) {
         let is_replaced = self.keyrings.values().all(Position::is_complete);

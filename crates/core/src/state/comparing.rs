@@ -10,13 +10,19 @@ use crate::lifecycle::KeyState;
 use crate::limits::STATES_PAGE_BYTES;
 use crate::merge::{Basis, RuleBase};
 use crate::names::{KeyName, KeyringName};
-use crate::regions::{Fence, KeyStates, Role, RuleRange, Source, States, StatesCursor, StatesPage};
+use crate::regions::{
+    Fence, Home, KeyStates, Role, RuleRange, Source, States, StatesCursor, StatesPage,
+};
 use crate::rules::{EVERY, Identity, Rule, Scope};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl State {
     /// Also returns where the next page begins. `None` if this site keeps no keyring of another.
     pub fn states_page(&self, cursor: &StatesCursor) -> Option<(StatesPage, Option<StatesCursor>)> {
+        // Another node has finished the return, and the base is gone. Without it, the same states would give other differences.
+        if self.regions.home().is_some_and(Home::has_handed_back) {
+            return None;
+        }
         let keyrings: BTreeSet<_> = self.keyrings_to_hand_back().into_keys().collect();
         let newest = keyrings.iter().max_by_key(|it| self.whole_of(it))?.clone();
         let after = |keyring: Option<&KeyringName>| {
