@@ -243,6 +243,8 @@ test-simulation: tested-programs
 	@$(STEP) both-homes-seed $(PROGRAMS)/simulate --profile pair --seed 102100233 --minutes 0.6
 	@# The returning site reported its old uses, and home then spared a key that the custodians had agreed to erase.
 	@$(STEP) old-uses-seed $(PROGRAMS)/simulate --profile pair --seed 114001044 --minutes 0.6
+	@# A second node of the returning site sent its states again, after the first had dropped their base.
+	@$(STEP) second-pass-seed $(PROGRAMS)/simulate --profile pair --seed 116003014 --minutes 0.6
 	@# A node that lagged sent no tombstone with a write, which then did not find its key.
 	@$(STEP) tombstone-seed $(PROGRAMS)/simulate --profile everything --seed 103001005 --minutes 3
 	@$(STEP) partitions $(PROGRAMS)/simulate --profile partitions --seeds $(if $(IS_SLOW_TOO),100,8) --from 1 --minutes 1.5
