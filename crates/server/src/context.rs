@@ -1,14 +1,14 @@
 //! The node as services, jobs and uses see it: its parts, and the ways to read and to write the replicated state.
 
 mod credentials;
+mod links;
 mod notice_senders;
 mod observing;
-mod regions;
 pub(crate) mod tombstones;
 mod writes;
 
+pub(crate) use links::{HomeLine, Links};
 pub(crate) use notice_senders::NoticeSenders;
-pub(crate) use regions::{HomeLine, Links, Notice, cause, channel_to_home, second_site, until};
 
 use crate::callers::{Caller, Optimistic, Party, Pool, Portion, Slot, Terms};
 use crate::config::Config;

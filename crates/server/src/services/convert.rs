@@ -319,7 +319,7 @@ pub(super) fn destruction(state: &State, it: &Destruction) -> wire::Destruction 
     }
 }
 
-pub(super) fn key(view: KeyView, now: &State) -> wire::Key {
+pub(crate) fn key(view: KeyView, now: &State) -> wire::Key {
     let next_rotation = view.next_rotation();
     let info = view.info;
     let protection = wire_protection(info.protection);

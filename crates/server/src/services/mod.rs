@@ -1,15 +1,12 @@
-//! The gRPC services, one folder for each subject. Beside them is what they share: conversions, names of keys, pages, and the
-//! forwarding of a change to home.
+//! The gRPC services, one folder for each subject. Beside them is what they share: conversions, names of keys and pages.
 
 mod access;
 mod audit;
 mod clouds;
 mod cluster;
-mod convert;
+pub(crate) mod convert;
 mod crypto;
 mod custody;
-pub(crate) mod forwardable;
-mod forwarding;
 pub(crate) mod frames;
 pub(crate) mod health;
 mod keys;

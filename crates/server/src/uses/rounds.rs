@@ -3,7 +3,7 @@
 
 use super::record::Tally;
 use crate::callers::Caller;
-use crate::context::{NodeContext, second_site, tombstones};
+use crate::context::{NodeContext, tombstones};
 use crate::error::ServiceError::{self, NoSecondSite, UnknownDataKey, UnknownKeyId};
 use crate::limits::{BATCH_BYTES_MAX, DECISIONS_MAX};
 use crate::telemetry::{Stage, Stopwatch};
@@ -317,7 +317,7 @@ impl NodeContext {
             self.check_lease(state, caller, &record)?;
             state.note_hours(&mut record);
             decided?;
-            second_site::check_use(state, &record)?;
+            Self::check_second_site_of_use(state, &record)?;
             state.add_use(demand, &record);
             Ok(())
         });

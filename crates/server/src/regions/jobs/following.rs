@@ -3,11 +3,13 @@
 use super::hand_back::Pass;
 use super::home_connection::{Connection, Problem, signed_request};
 use crate::commit::commit;
-use crate::context::{NodeContext, Notice, until};
+use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::limits::{
     KEYS_EXAMINED_FOR_USES, LINK_COMMIT_PATIENCE, LINK_ENTRY_BYTES, LINK_STALLED_AFTER,
 };
+use crate::regions::notice::Notice;
+use crate::regions::waiting::until;
 use conclave_core::limits::USES_REPORTED_MAX;
 use conclave_core::regions::{Grants, Home, Lease, LinkEvent, Position, Reply, Request, Update};
 use conclave_core::{

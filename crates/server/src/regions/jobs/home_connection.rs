@@ -1,8 +1,10 @@
 //! A connection from a node of a region to a node of its home.
 
-use crate::context::{NodeContext, Notice, cause, channel_to_home};
+use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::limits::{LINK_CALL_MAX, LINK_FAILED_PAUSE, LINK_REPLY_BYTES_MAX};
+use crate::regions::channel::{cause, channel_to_home};
+use crate::regions::notice::Notice;
 use conclave_core::custody::HsmExchange;
 use conclave_core::limits::TEXT_BYTES_MAX;
 use conclave_core::regions::{

@@ -3,9 +3,10 @@
 
 use super::home_connection::{Connection, Problem, signed_request};
 use crate::commit::commit;
-use crate::context::{NodeContext, until};
+use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::limits::{HSM_CARD_INTERVAL, LINK_COMMIT_PATIENCE, LINK_CONNECT_MAX, TICK_INTERVAL};
+use crate::regions::waiting::until;
 use crate::stopping::{pause, stopped};
 use conclave_core::custody::{HsmExchange, HsmKeks, HsmNews, HsmReceiver};
 use conclave_core::regions::{Home, LinkEvent};

@@ -7,7 +7,7 @@ use crate::callers::{Party, Rate};
 use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::limits::{DEADLINE_MAX, FORWARD_BURST, FORWARD_CALLS_MAX, FORWARD_INTERVAL};
-use crate::services::forwardable::Subject;
+use crate::regions::forwardable::Subject;
 use crate::services::{AccessApi, CryptoApi, KeyApi};
 use bytes::Bytes;
 use conclave_core::regions::ForwardedCall;

@@ -2,12 +2,14 @@
 
 use crate::callers::Rate;
 use crate::commit::commit;
-use crate::context::{NodeContext, Notice, until};
+use crate::context::NodeContext;
 use crate::custody;
 use crate::error::ServiceError;
 use crate::limits::{
     LINK_BURST, LINK_COMMIT_PATIENCE, LINK_HOLD_MAX, LINK_HOLD_PARTS, LINK_INTERVAL,
 };
+use crate::regions::notice::Notice;
+use crate::regions::waiting::until;
 use conclave_core::custody::Signatures;
 use conclave_core::refusal::RegionRefusal;
 use conclave_core::regions::{self, Link, LinkEvent, Reply, Update, authority_digests};

@@ -13,7 +13,7 @@ mod updates;
 use super::convert;
 use crate::callers::Caller;
 use crate::callers::optimistic::seen;
-use crate::context::{NodeContext, second_site};
+use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::jobs::rotation::{self, NextVersion};
 use crate::limits::WRITE_CONFLICTS_MAX;
@@ -259,7 +259,7 @@ impl KeyApi {
                     name: name.clone(),
                     version,
                 })?;
-            second_site::check_version(state, &key.info, version)?;
+            NodeContext::check_second_site_of_version(state, &key.info, version)?;
             let (name, algorithm) = (name.clone(), key.info.algorithm);
             let public = found.public.as_deref().ok_or_else(|| {
                 if algorithm.purpose().has_public_key() {

@@ -1,8 +1,9 @@
 //! What services and jobs need for a pair of sites (docs/adr/0079).
 
+use super::waiting::until;
 use crate::callers::Caller;
 use crate::commit::commit;
-use crate::context::{NodeContext, until};
+use crate::context::NodeContext;
 use crate::error::ServiceError;
 use crate::limits::LINK_COMMIT_PATIENCE;
 use conclave_core::limits::SWITCHOVER_MS;

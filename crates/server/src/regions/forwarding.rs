@@ -1,11 +1,13 @@
 //! A region passes a caller's change on to home, and answers when its own copy has the change (docs/adr/0081).
 
-use super::convert;
+use super::channel::channel_to_home;
 use super::forwardable::Subject;
+use super::waiting::until;
 use crate::callers::Caller;
-use crate::context::{HomeLine, NodeContext, channel_to_home, until};
+use crate::context::{HomeLine, NodeContext};
 use crate::error::{Relayed, ServiceError};
 use crate::limits::{LINK_FAILED_PAUSE, LINK_REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX};
+use crate::services::convert;
 use conclave_core::regions::{ForwardedCall, Topic};
 use conclave_core::rules::Vouched;
 use conclave_core::{ClusterId, KeyId, Later, Reason, Revision, State};
@@ -27,7 +29,7 @@ const MESSAGE_BYTES_MAX: usize = LINK_REQUEST_BYTES_MAX - 2048;
 impl NodeContext {
     /// Makes a change with `here`, unless this cluster is a region that can pass it on to home. During a switchover, tries both in turn
     /// until the caller's deadline. `method` is the call's name, as in `create_key`.
-    pub(super) async fn here_or_at_home<Q, A, F>(
+    pub(crate) async fn here_or_at_home<Q, A, F>(
         &self,
         (caller, method): (&Caller, &'static str),
         asked: Q,

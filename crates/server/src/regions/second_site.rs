@@ -1,7 +1,7 @@
 //! At home: in a keyring that needs a second site, new material is neither acknowledged nor used until a region has committed it.
 
 use super::acknowledging::time_to_answer;
-use super::until;
+use super::waiting::until;
 use crate::callers::Caller;
 use crate::context::NodeContext;
 use crate::error::ServiceError;
@@ -45,6 +45,35 @@ impl NodeContext {
         Ok(())
     }
 
+    /// Refuses a use of material that only home has.
+    pub(crate) fn check_second_site_of_use(
+        state: &State,
+        record: &UseRecord,
+    ) -> Result<(), ServiceError> {
+        if !state.has_second_sites() {
+            return Ok(());
+        }
+        for used in record.key.iter().chain(&record.destination) {
+            if let Some((key, number)) = state.keys().get(&used.name).zip(used.version) {
+                Self::check_second_site_of_version(state, &key.info, number)?;
+            }
+        }
+        let data_key = record.data_key.as_deref();
+        data_key.map_or(Ok(()), |it| check_data_key(state, it.id()))
+    }
+
+    /// Refuses a version that only home has.
+    pub(crate) fn check_second_site_of_version(
+        state: &State,
+        key: &KeyInfo,
+        number: VersionNumber,
+    ) -> Result<(), ServiceError> {
+        if state.regions().version_lacks_second_site(key, number) {
+            return Err(ServiceError::NoSecondSite(key.name.keyring()));
+        }
+        Ok(())
+    }
+
     /// Waits until a region has the key's newest version. This node must have applied the change that made it.
     pub(super) async fn await_second_site_of_key(
         &self,
@@ -54,7 +83,9 @@ impl NodeContext {
         let check = |state: &State| {
             let info = state.keys().get(name).map(|it| &it.info);
             let next = info.and_then(|it| Some((it, it.next_primary()?)));
-            next.map_or(Ok(()), |(info, number)| check_version(state, info, number))
+            next.map_or(Ok(()), |(info, number)| {
+                Self::check_second_site_of_version(state, info, number)
+            })
         };
         self.await_second_site(caller, check).await
     }
@@ -79,32 +110,6 @@ impl NodeContext {
         until(&replica, time_to_answer(caller), |it| check(it).is_ok()).await;
         replica.with_state(check)
     }
-}
-
-/// Refuses a use of material that only home has.
-pub(crate) fn check_use(state: &State, record: &UseRecord) -> Result<(), ServiceError> {
-    if !state.has_second_sites() {
-        return Ok(());
-    }
-    for used in record.key.iter().chain(&record.destination) {
-        if let Some((key, number)) = state.keys().get(&used.name).zip(used.version) {
-            check_version(state, &key.info, number)?;
-        }
-    }
-    let data_key = record.data_key.as_deref();
-    data_key.map_or(Ok(()), |it| check_data_key(state, it.id()))
-}
-
-/// Refuses a version that only home has.
-pub(crate) fn check_version(
-    state: &State,
-    key: &KeyInfo,
-    number: VersionNumber,
-) -> Result<(), ServiceError> {
-    if state.regions().version_lacks_second_site(key, number) {
-        return Err(ServiceError::NoSecondSite(key.name.keyring()));
-    }
-    Ok(())
 }
 
 fn check_data_key(state: &State, id: DataKeyId) -> Result<(), ServiceError> {

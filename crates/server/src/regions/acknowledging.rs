@@ -1,7 +1,7 @@
 //! At home: holds answers back for the regions. A revocation waits until no region can miss it (P1). Any other change waits only for a
 //! moment, so that it works in healthy regions when its call returns.
 
-use super::until;
+use super::waiting::until;
 use crate::callers::Caller;
 use crate::context::NodeContext;
 use crate::error::{Pending, ServiceError};
