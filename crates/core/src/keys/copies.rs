@@ -76,22 +76,25 @@ impl Keys {
         Ok(())
     }
 
-    /// Home's key, but with this site's own versions where home has ended one that wraps data keys here. Their new wrappings come later.
-    pub(crate) fn with_needed_versions(&self, copy: &KeyCopy) -> KeyCopy {
-        let (mut copy, id) = (copy.clone(), copy.info.id);
-        let ours = self
-            .by_id(id)
-            .filter(|_| copy.info.state != KeyState::Destroyed);
-        for (number, theirs) in &mut copy.versions {
-            if matches!(theirs.state, KeyState::Deactivated | KeyState::Destroyed)
-                && self.data_key_count(id, *number) > 0
-                && let Some(needed) = ours.and_then(|key| key.versions.get(*number))
-                && needed.state.processes()
+    /// Home's key, but with this site's own versions where home has ended one that wraps data keys here. Their new wrappings may come
+    /// later. `None` if there is no such version.
+    pub(crate) fn with_needed_versions(&self, copy: &KeyCopy) -> Option<KeyCopy> {
+        let ours = self.by_id(copy.info.id);
+        let ours = ours.filter(|_| copy.info.state != KeyState::Destroyed)?;
+        let mut spared = None;
+        for (index, (number, theirs)) in copy.versions.iter().enumerate() {
+            let is_final = |state| matches!(state, KeyState::Deactivated | KeyState::Destroyed);
+            if (is_final(theirs.state) || theirs.state == KeyState::DestroyScheduled)
+                && self.data_key_count(copy.info.id, *number) > 0
+                && let Some(needed) = ours.versions.get(*number)
+                && needed.state != theirs.state
+                && !is_final(needed.state)
             {
-                theirs.clone_from(needed);
+                let spared = spared.get_or_insert_with(|| copy.clone());
+                spared.versions.get_mut(index)?.1.clone_from(needed);
             }
         }
-        copy
+        spared
     }
 
     /// Removes the data keys under versions that `key` lacks. Home has destroyed them, or they were destroyed here.

@@ -89,17 +89,20 @@ pub struct MergeFields {
     pub(crate) terms: BTreeMap<KeyringName, ShareTerms>,
     /// The other site of a pair that new secrets have ended. The takeovers of both sites still count, in the order of their epochs.
     pub(crate) former: Option<Box<Partner>>,
-    /// The keyrings whose keys home is replacing.
-    pub(crate) outdated: BTreeMap<KeyringName, Outdated>,
+    /// The keyrings whose keys home is replacing, each with the entry at which home had all its material.
+    pub(crate) outdated: BTreeMap<KeyringName, Revision>,
+    /// The keyrings in which home has ended versions that data keys here still needed.
+    pub(crate) passes: BTreeMap<KeyringName, Pass>,
     later: Later<()>,
 }
 
+/// A key comes before its data keys. So a site reads home's changes twice if they end a version that wraps data keys here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Outdated {
-    /// The entry at which home had all material of the keyring.
-    pub(crate) since: Revision,
-    /// Home has ended versions that data keys here still needed.
-    pub(crate) has_spared_versions: bool,
+pub(crate) enum Pass {
+    /// Such versions stay as they are.
+    First,
+    /// The data keys have their new wrappings, so the versions end.
+    Second,
 }
 
 /// The votes of a region's custodians. Each is about one home and one copy, so it ends when either changes.
@@ -157,7 +160,7 @@ impl Home {
 
     /// Whether the keyrings are those of an earlier home. No lease can be for them.
     pub fn keeps_keys_of_another(&self) -> bool {
-        self.keyrings.values().any(|it| it.share == Revision(0))
+        self.keyrings.values().any(Position::is_kept)
     }
 
     /// The keys of the link are derived from this.
@@ -190,19 +193,17 @@ impl Home {
     pub(crate) fn forget(&mut self, keyring: &KeyringName) -> bool {
         self.later.first_shares.remove(keyring);
         self.merging_mut().outdated.remove(keyring);
+        self.merging_mut().passes.remove(keyring);
         self.keyrings.remove(keyring).is_some()
     }
 
     /// From now on, this site asks as if it had no keyring.
     pub(crate) fn mark_outdated(&mut self, since: Revision) {
-        let outdated = Outdated {
-            since,
-            has_spared_versions: false,
-        };
         self.later.first_shares.clear();
+        self.merging_mut().passes.clear();
         for (keyring, position) in &mut self.keyrings {
             *position = Position::UNLISTED;
-            self.later.later.outdated.insert(keyring.clone(), outdated);
+            self.later.later.outdated.insert(keyring.clone(), since);
         }
     }
 

@@ -187,9 +187,24 @@ impl Position {
         whole: Revision(0),
     };
 
+    /// Whether the copy is from an earlier link, and waits until a home has shown that it has these keys.
+    pub(crate) fn is_kept(&self) -> bool {
+        self.share == Revision(0)
+    }
+
     /// Whether the first copy is complete.
     pub fn is_complete(&self) -> bool {
         self.whole > Revision(0)
+    }
+
+    /// This position, before the changes that have come since the copy was last whole.
+    pub(crate) fn rewound(&self) -> Self {
+        let cursor = if self.is_complete() {
+            Cursor::Following(self.whole, None)
+        } else {
+            Cursor::Start
+        };
+        Self { cursor, ..*self }
     }
 
     /// A copy that has everything of the entry that made the share.

@@ -208,9 +208,9 @@ impl State {
                     new.as_deref(),
                 )?;
             }
-            Update::Position(keyring, position) => match home.keyrings.get(keyring) {
+            Update::Position(keyring, position) => match home.keyrings.get(keyring).cloned() {
                 Some(ours) if ours.share == position.share => {
-                    self.receive_position(entry, home, keyring, position.clone())?;
+                    self.receive_position(entry, home, (keyring, &ours), position.clone())?;
                 }
                 Some(_) | None => return misfit("a keyring that is not shared"),
             },

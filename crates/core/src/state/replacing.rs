@@ -1,16 +1,18 @@
-//! In a site that has returned to its pair: home's keys replace the outdated copy one by one. So home never has the only copy, and this
-//! site can take over at any moment (docs/adr/0095).
+//! In a region: home's keys replace the site's own, one by one. Home may be lost after any of them, so each step leaves a copy with which
+//! this site can take over (docs/adr/0095).
 
 use super::State;
 use crate::entry::Entry;
 use crate::erasure::Cause;
+use crate::ids::Revision;
 use crate::keys::{Key, KeyCopy};
+use crate::level::Feature;
 use crate::names::KeyringName;
 use crate::refusal::Refusal;
-use crate::regions::{Home, Position};
+use crate::regions::{Home, Pass, Position};
 
 impl State {
-    /// Home has all material of this site.
+    /// For a site that has returned to its pair. Home has all its material.
     pub(super) fn mark_copies_outdated(&mut self, entry: Entry, home: &mut Home) {
         for keyring in home.keyrings.keys() {
             (self.clouds).forget_keyring(&mut self.shared, keyring.as_str());
@@ -24,45 +26,63 @@ impl State {
         home: &mut Home,
         copy: &KeyCopy,
     ) -> Result<(), Refusal> {
-        let subjects = (&self.custodians, &self.access);
-        let keyring = copy.info.name.keyring();
-        let Some(outdated) = home.merging_mut().outdated.get_mut(&keyring) else {
-            return (self.keys).receive(&mut self.shared, subjects, entry, (copy, false));
-        };
-        let spared = self.keys.with_needed_versions(copy);
-        outdated.has_spared_versions |= spared != *copy;
-        (self.keys).receive(&mut self.shared, subjects, entry, (&spared, true))
+        let (keyring, merging) = (copy.info.name.keyring(), home.merging_mut());
+        let spares =
+            self.has(Feature::Merges) && merging.passes.get(&keyring) != Some(&Pass::Second);
+        let spared = spares
+            .then(|| self.keys.with_needed_versions(copy))
+            .flatten();
+        let is_outdated = merging.outdated.contains_key(&keyring);
+        if spared.is_some() {
+            merging.passes.insert(keyring, Pass::First);
+        }
+        let (subjects, copy) = (
+            (&self.custodians, &self.access),
+            spared.as_ref().unwrap_or(copy),
+        );
+        (self.keys).receive(&mut self.shared, subjects, entry, (copy, is_outdated))
     }
 
-    /// When the new copy is complete, deletes what home has not sent again. If versions were spared, the copy then begins once more.
+    /// A copy with spared versions lacks changes. So it does not become whole, and gets no lease, before its second pass.
     pub(super) fn receive_position(
         &mut self,
         entry: Entry,
         home: &mut Home,
-        keyring: &KeyringName,
+        (keyring, ours): (&KeyringName, &Position),
         mut position: Position,
     ) -> Result<(), Refusal> {
-        let outdated = home.merging().outdated.get(keyring).copied();
-        if let Some(outdated) = outdated.filter(|_| position.is_complete()) {
-            let prefix = format!("{keyring}/");
-            let keys = self.keys.list(&prefix, None);
-            let data_keys = keys.flat_map(|key| self.keys.data_keys_of(key.info.id, None));
-            let left = data_keys.filter(|(_, it)| it.revision <= outdated.since);
-            for id in left.map(|(id, _)| id).collect::<Vec<_>>() {
-                (self.keys).receive_data_key(&mut self.shared, &self.access, entry, id, None)?;
+        if position.whole > ours.whole {
+            let merging = home.merging_mut();
+            if let Some(since) = merging.outdated.get(keyring) {
+                self.delete_outdated(entry, keyring, *since)?;
+                merging.outdated.remove(keyring);
             }
-            let is_left = |key: &Key| key.info.revision <= outdated.since;
-            (self.keys).erase_keys(&mut self.shared, (entry, Cause::Unshare), keyring, is_left);
-            home.merging_mut().outdated.remove(keyring);
-            if outdated.has_spared_versions {
-                position = Position {
-                    share: position.share,
-                    ..Position::default()
-                };
+            if merging.passes.remove(keyring) == Some(Pass::First) {
+                merging.passes.insert(keyring.clone(), Pass::Second);
+                position = ours.rewound();
             }
         }
         home.keyrings.insert(keyring.clone(), position);
         home.forget_own_changes_if_replaced();
+        Ok(())
+    }
+
+    /// Deletes what home has not sent again since this entry.
+    fn delete_outdated(
+        &mut self,
+        entry: Entry,
+        keyring: &KeyringName,
+        since: Revision,
+    ) -> Result<(), Refusal> {
+        let prefix = format!("{keyring}/");
+        let keys = self.keys.list(&prefix, None);
+        let data_keys = keys.flat_map(|key| self.keys.data_keys_of(key.info.id, None));
+        let left = data_keys.filter(|(_, data_key)| data_key.revision <= since);
+        for id in left.map(|(id, _)| id).collect::<Vec<_>>() {
+            (self.keys).receive_data_key(&mut self.shared, &self.access, entry, id, None)?;
+        }
+        let is_left = |key: &Key| key.info.revision <= since;
+        (self.keys).erase_keys(&mut self.shared, (entry, Cause::Unshare), keyring, is_left);
         Ok(())
     }
 }
