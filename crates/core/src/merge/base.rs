@@ -33,12 +33,25 @@ pub struct KeyBase {
     pub(crate) destroyed: BTreeSet<Option<VersionNumber>>,
     /// Whether a restore has replayed a change of the key.
     pub(crate) is_replayed: bool,
+    /// The key as a restore in the split has left it, if it had changed before.
+    pub(crate) restored: Option<Box<KeyFacts>>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RuleBase {
     pub(crate) had_it: bool,
     pub(crate) is_replayed: bool,
+    /// Like [`KeyBase::restored`].
+    pub(crate) restored: Option<bool>,
+}
+
+impl RuleBase {
+    pub(crate) fn new(had_it: bool) -> Self {
+        Self {
+            had_it,
+            ..Self::default()
+        }
+    }
 }
 
 impl KeyBase {
@@ -47,6 +60,7 @@ impl KeyBase {
             facts,
             destroyed: BTreeSet::new(),
             is_replayed: false,
+            restored: None,
         }
     }
 }
@@ -154,13 +168,27 @@ impl Base {
         }
     }
 
+    /// After a restore in the split: keeps the present state as the base for copies from the lost time.
+    pub(crate) fn note_restore(
+        &mut self,
+        rows: &mut Rows,
+        facts_of: impl Fn(KeyId) -> Option<KeyFacts>,
+        has_rule: impl Fn(&Rule) -> bool,
+    ) {
+        for (rule, base) in &mut self.rules {
+            base.restored = Some(has_rule(rule));
+            Row::Rule(rule.clone()).save(rows, *base);
+        }
+        for (id, base) in &mut self.keys {
+            base.restored = facts_of(*id).map(Box::new);
+            Row::Key(*id).save(rows, &*base);
+        }
+    }
+
     pub(crate) fn note_rule(&mut self, rows: &mut Rows, rule: &Rule, had_it: bool) {
         let covers = |it: &Split| rule.scope == Scope::All || it.covers(rule.scope.keyring());
         if self.split().is_some_and(covers) && !self.rules.contains_key(rule) {
-            let base = RuleBase {
-                had_it,
-                is_replayed: false,
-            };
+            let base = RuleBase::new(had_it);
             Row::Rule(rule.clone()).save(rows, base);
             self.rules.insert(rule.clone(), base);
         }

@@ -78,7 +78,12 @@ impl State {
         let links =
             links.filter(|it| *cursor == StatesCursor::START && Some(it.offer.region) == other);
         let shared = links.flat_map(|it| it.open_shares().map(|(keyring, _)| keyring));
+        let position = self
+            .regions
+            .home()
+            .and_then(|home| home.keyrings.get(&keyring));
         let page = StatesPage {
+            is_from_this_home: position.is_some_and(|position| !position.is_kept()),
             never_received: shared
                 .filter(|it| !keyrings.contains(*it))
                 .cloned()
@@ -99,10 +104,7 @@ impl State {
     fn rule_range(&self, keyring: Option<&KeyringName>, from: Option<&Rule>) -> RuleRange {
         let scope = keyring.map_or(EVERY, KeyringName::as_str);
         let present = self.access.followed().rules_on(scope);
-        let unchanged = RuleBase {
-            had_it: true,
-            is_replayed: false,
-        };
+        let unchanged = RuleBase::new(true);
         let mut all: BTreeMap<_, _> = present.map(|it| (it, (true, unchanged))).collect();
         let changed = self.shared.base.rules().iter();
         for (rule, base) in changed.filter(|(it, _)| it.scope.keyring() == scope) {
@@ -185,6 +187,9 @@ impl State {
             base: self.shared.base.key(key.info.id).cloned(),
             last_use: key.versions.last_use(),
         };
+        if let Some(base) = &mut states.base {
+            base.restored = None;
+        }
         // A request has no room for the largest labels and aliases twice.
         let is_large = codec::encoded_bytes(&states) > STATES_PAGE_BYTES;
         if let Some(base) = states.base.as_mut().filter(|_| is_large) {

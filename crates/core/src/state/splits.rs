@@ -8,7 +8,7 @@ use crate::entry::Entry;
 use crate::ids::{ClusterId, Fingerprint, Revision, TimeMs, VersionNumber};
 use crate::keys::{Key, Restoration};
 use crate::level::{Feature, Level};
-use crate::merge::{Basis, Split};
+use crate::merge::{Basis, LostTime, Split};
 use crate::names::{KeyName, KeyringName, PrincipalName, RegionName};
 use crate::refusal::{PairRefusal, Refusal};
 use crate::regions::{Ballot, Decision, Home, LinkState, Proof, Regions, Role};
@@ -52,7 +52,7 @@ impl State {
             at,
             first_record: self.shared.audit.next(),
             erasures: BTreeSet::new(),
-            restored_after: None,
+            lost: None,
             later: Later::default(),
         });
         for (keyring, known) in keyrings {
@@ -111,8 +111,21 @@ impl State {
         let Some(mut split) = self.shared.base.split().filter(|it| it.is_open()).cloned() else {
             return;
         };
-        if split.basis != Basis::Backup && restoration.until.is_none() {
-            split.restored_after.get_or_insert(split.since);
+        let facts_of = |id| Some(self.keys.facts_of(self.keys.by_id(id)?));
+        let has_rule = |rule: &_| self.access.contains(rule);
+        if let Some(lost) = &mut split.lost {
+            lost.revisions.end = entry.revision;
+        } else if split.basis != Basis::Backup && restoration.until.is_none() {
+            let shares = self.regions.shares();
+            let changed = shares.map(|(_, keyring, share)| self.regions.changed(keyring, share));
+            let last = changed
+                .chain(restoration.newest)
+                .fold(split.since, Ord::max);
+            split.lost = Some(LostTime {
+                since: self.time,
+                revisions: Revision(last.0.saturating_add(1))..entry.revision,
+            });
+            (self.shared.base).note_restore(&mut self.shared.rows, facts_of, has_rule);
         }
         (split.since, split.first_record) = (entry.revision, self.shared.audit.next());
         // The last state that the regions had, too, is the one after the records.
@@ -121,8 +134,6 @@ impl State {
                 .keyrings
                 .values_mut()
                 .for_each(|it| *it = newest.max(*it));
-            let facts_of = |id| Some(self.keys.facts_of(self.keys.by_id(id)?));
-            let has_rule = |rule: &_| self.access.contains(rule);
             (self.shared.base).move_up(&mut self.shared.rows, facts_of, has_rule);
         }
         self.shared.base.put_split(&mut self.shared.rows, split);
@@ -160,7 +171,6 @@ impl State {
             *cluster != link.offer.region && (awaited != name || *cluster != ClusterId::default())
         });
         if was_open && self.regions.is_standby(link) {
-            split.restored_after = None;
             for erasure in std::mem::take(&mut split.erasures) {
                 let cause = (entry, &self.access);
                 (self.keys).erase_merged(&mut self.shared, cause, erasure, split.at);

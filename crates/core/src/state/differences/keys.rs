@@ -38,6 +38,9 @@ impl Comparison<'_> {
         let is_replayed = theirs.base.as_ref().is_some_and(|it| it.is_replayed);
         let base = match self.base.for_item(is_replayed) {
             BaseOf::Home => Some(own_base.map_or(&ours, |it| &it.facts)),
+            BaseOf::RestoredHome => Some(own_base.map_or(&ours, |base| {
+                base.restored.as_deref().unwrap_or(&base.facts)
+            })),
             BaseOf::ReturningSite | BaseOf::RestoredSite => {
                 Some(theirs.base.as_ref().map_or(facts, |it| &it.facts))
             }

@@ -26,6 +26,8 @@ pub(super) enum Returning {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum BaseOf {
     Home,
+    /// Home was restored during the split, and the site has a copy from the lost time. The base is the restored state.
+    RestoredHome,
     ReturningSite,
     /// The site is restored to a state before home's base. Its own base counts, except for what it has replayed: that may never
     /// have reached home.
@@ -102,11 +104,14 @@ impl State {
         let known = split.and_then(|it| it.keyrings.get(&page.keyring)).copied();
         // The other site of a pair can only have a copy of this site's own keys.
         let may_be_ahead = ours == Basis::Backup || (ours == Basis::Copy && !is_of_pair);
-        let restored = split
-            .and_then(|it| it.restored_after)
-            .filter(|_| is_of_pair);
+        let is_own_copy = is_of_pair || page.is_from_this_home;
+        let lost = split
+            .and_then(|it| it.lost.as_ref())
+            .filter(|_| is_own_copy);
         let base = match page.source {
-            Source::Copy(whole) if restored.is_some_and(|it| it < whole) => BaseOf::Home,
+            Source::Copy(whole) if lost.is_some_and(|lost| lost.revisions.contains(&whole)) => {
+                BaseOf::RestoredHome
+            }
             Source::Copy(whole) if may_be_ahead && known < Some(whole) => BaseOf::Home,
             Source::Home(theirs, _) if is_of_pair && theirs >= ours.max(Basis::Backup) => {
                 BaseOf::ReturningSite
@@ -121,13 +126,16 @@ impl State {
         // A site that has taken its keyrings back does not know when the other one took them.
         let has_taken_back =
             ours != Basis::Copy && matches!(base, BaseOf::ReturningSite | BaseOf::Nobody);
-        let since = split.filter(|_| !has_taken_back);
+        let since = match lost.filter(|_| base == BaseOf::RestoredHome) {
+            Some(lost) => lost.since,
+            None => split.filter(|_| !has_taken_back).map_or_default(|it| it.at),
+        };
         let it = Comparison {
             state: self,
             keyring: &page.keyring,
             base,
             is_signed: is_of_pair,
-            since: since.map_or_default(|it| it.at),
+            since,
         };
         let found: Vec<_> = match &page.states {
             States::Keys(keys, data_keys) => {

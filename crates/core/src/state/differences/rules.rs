@@ -31,6 +31,11 @@ impl Comparison<'_> {
             let here = access.contains(rule);
             let base = match self.base.for_item(theirs.is_replayed) {
                 BaseOf::Home => Some(own_base.get(rule).map_or(here, |it| it.had_it)),
+                BaseOf::RestoredHome => Some(
+                    own_base
+                        .get(rule)
+                        .map_or(here, |base| base.restored.unwrap_or(base.had_it)),
+                ),
                 BaseOf::ReturningSite | BaseOf::RestoredSite => Some(theirs.had_it),
                 BaseOf::Nobody | BaseOf::Outdated => None,
             };
