@@ -2,11 +2,14 @@
 
 use crate::invariants::broken;
 use crate::world::machine::Machine;
+use crate::world::regions::keys::REWRAPPED;
 use crate::world::regions::{STANDBY, World, other};
 use crate::world::trace::describe;
 use conclave_checker::invariants::Violation;
 use conclave_core::regions::Home;
-use conclave_core::{AuditOperation as Op, AuditRecord, AuditSequence, Feature, Key, State};
+use conclave_core::{
+    AuditOperation as Op, AuditRecord, AuditSequence, Feature, Key, KeyName, KeyState, State,
+};
 use conclave_raft::Replica;
 use prost::Message as _;
 use std::time::Duration;
@@ -26,6 +29,7 @@ pub(crate) fn check(world: &World, at: Duration) -> Result<(), Violation> {
         if place <= STANDBY {
             replica.with_state(|state| check_site(world, place, state))?;
             replica.with_state(|state| check_return(world, place, state))?;
+            replica.with_state(|state| check_data_keys(site.name, state))?;
         }
     }
     let roles = world.roles.lock();
@@ -112,6 +116,25 @@ fn check_return(world: &World, site: usize, state: &State) -> Result<(), Violati
     let name = world.sites[site].name;
     let detail = format!("{name} has erased key {key} before it has home's copy");
     Err(broken("returns_leave_two_copies", "P2", detail))
+}
+
+/// Home may also be lost while its standby catches up.
+fn check_data_keys(site: &str, state: &State) -> Result<(), Violation> {
+    let (keys, name) = (state.keys(), KeyName::new(REWRAPPED));
+    let Some(key) = keys.get(&name.expect("our own names are valid")) else {
+        return Ok(());
+    };
+    for (number, version) in key.versions.iter() {
+        let count = keys.data_key_count(key.info.id, number);
+        if count > 0 && matches!(version.state, KeyState::Deactivated | KeyState::Destroyed) {
+            let detail = format!(
+                "{site} has {count} data keys under version {number}, which is {}",
+                version.state
+            );
+            return Err(broken("standbys_keep_data_keys_readable", "P2", detail));
+        }
+    }
+    Ok(())
 }
 
 /// The replica with the longest audit log, and the length of this log.

@@ -12,4 +12,6 @@ pub(crate) const ROTATED: &str = "cards/rotated";
 pub(crate) const LATE: &str = "cards/late";
 /// Nobody uses it. It is marked as compromised after the last backup.
 pub(crate) const LEAKED: &str = "cards/leaked";
+/// Its data keys are re-wrapped while the standby is cut off. Nobody ends a version that has data keys at home.
+pub(crate) const REWRAPPED: &str = "split/rewrapped";
 pub(crate) const UNSHARED: &str = "mail/first";

@@ -3,9 +3,11 @@
 
 mod picture;
 mod record;
+mod second;
 mod table;
 mod verdict;
 
 pub(crate) use picture::{Picture, State, Subject, Value};
 pub(crate) use record::{Intent, Record, Secret};
+pub(crate) use second::SecondMerge;
 pub(crate) use verdict::Merge;

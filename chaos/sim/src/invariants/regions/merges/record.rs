@@ -215,6 +215,11 @@ impl Record {
             || (was_used && self.heir != Some(site))
     }
 
+    pub(super) fn has_deleted(&self, subject: &Subject) -> bool {
+        let mut changes = self.changes.iter();
+        changes.any(|change| change.subject == *subject && change.value.is_none())
+    }
+
     pub(super) fn has_compromised(&self, site: usize, subject: &Subject) -> bool {
         let mut changes = self.changes_of(site, subject);
         changes.any(|it| it.state() == Some(State::Compromised))

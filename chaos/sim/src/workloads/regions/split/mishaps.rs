@@ -55,9 +55,7 @@ impl Split<'_> {
         let records = logs_and_disks::leaves(&self.world.sites[site]).len();
         self.change_each_key(site, Change::Rotate).await?;
         self.restore(site, records).await?;
-        let caller = self.caller(site);
-        let look = caller.steady_picture(self.world, &self.record);
-        let picture = within("a look at the restored keys", look).await?;
+        let picture = self.picture_of(site).await?;
         self.record.note_restore(site, picture);
         self.change_each_key(site, Change::Rotate).await
     }

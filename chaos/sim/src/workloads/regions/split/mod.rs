@@ -4,9 +4,11 @@
 mod caller;
 mod draw;
 mod fence;
+mod lag;
 mod looks;
 mod mishaps;
 mod rivalries;
+mod setbacks;
 mod work;
 
 use super::cluster::{Cluster, until_done};
@@ -27,6 +29,7 @@ use mishaps::Mishap;
 use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use rand_chacha::ChaCha8Rng;
+use setbacks::Setback;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -93,7 +96,7 @@ impl Split<'_> {
             .choose(&mut self.rng)
             .expect("there are some");
         for left in (0..splits).rev() {
-            Box::pin(self.split_and_merge()).await?;
+            Box::pin(self.split_and_merge(left == 0)).await?;
             if left == 0 || self.rng.random() {
                 within("a switchover", pair::settle(world, world.standby())).await?;
             }
@@ -108,10 +111,11 @@ impl Split<'_> {
         }
         self.record.agree(after);
         self.check_secrets().await?;
+        within("a standby's catching up", Box::pin(lag::run(world))).await?;
         within("a use in each site", Box::pin(use_everywhere(world))).await
     }
 
-    async fn split_and_merge(&mut self) -> Result<(), Violation> {
+    async fn split_and_merge(&mut self, is_last: bool) -> Result<(), Violation> {
         let (world, home) = (self.world, self.world.home());
         self.work(&[home], 25..=45).await?;
         let base = self.common_picture().await?;
@@ -139,7 +143,14 @@ impl Split<'_> {
                 newer = Box::pin(self.take_back(other(newer))).await?;
             }
         }
-        Box::pin(self.merge(newer)).await?;
+        match self.draw_setback().filter(|_| is_last) {
+            None => Box::pin(self.merge(newer)).await?,
+            Some(Setback::LostMerge(first)) => Box::pin(self.lose_merge(newer, first)).await?,
+            Some(Setback::BrokenReturn(after)) => {
+                Box::pin(self.break_return(newer, after)).await?;
+                newer = other(newer);
+            }
+        }
         if self.restored_home == Some(other(newer)) {
             check_wait(world, newer).await?;
         }
@@ -263,9 +274,7 @@ impl Split<'_> {
         if restored.is_none() && self.rng.random() {
             world.notes.lock().faults_until = elapsed() + FAULTS_FOR;
         }
-        let names_other = std::mem::take(&mut self.has_new_keys) || self.rng.random();
-        let signing = Box::pin(pair::approve_until_paired(world, names_other));
-        let shown = within("the merge", signing).await?;
+        let shown = self.sign().await?;
         world.notes.lock().faults_until = Duration::ZERO;
         let merged = self.common_picture().await?;
         let merge = Merge {
@@ -279,6 +288,13 @@ impl Split<'_> {
         self.record.agree(merged);
         self.check_secrets().await?;
         self.uncover(newer).await
+    }
+
+    /// Returns the proposals that the custodians of both sites have seen.
+    async fn sign(&mut self) -> Result<[v1::Pair; 2], Violation> {
+        let names_other = std::mem::take(&mut self.has_new_keys) || self.rng.random();
+        let signing = Box::pin(pair::approve_until_paired(self.world, names_other));
+        within("the merge", signing).await
     }
 
     fn trace(&self, line: &str) {

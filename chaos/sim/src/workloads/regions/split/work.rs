@@ -143,6 +143,15 @@ impl Split<'_> {
         self.look(sites).await
     }
 
+    pub(super) async fn picture_of(&self, site: usize) -> Result<Picture, Violation> {
+        let caller = self.caller(site);
+        within(
+            "a look at the keys",
+            caller.steady_picture(self.world, &self.record),
+        )
+        .await
+    }
+
     /// Waits until both sites show the same.
     pub(super) async fn common_picture(&self) -> Result<Picture, Violation> {
         let [one, other] = [HOME, STANDBY].map(|it| self.caller(it));
