@@ -7,6 +7,7 @@ from harness import slow, until
 from procedures import fence_home, is_whole_again, rotate
 
 FIRST = "pay/first"
+PASSING_RULE = "allow temp decrypt on pay"
 
 
 class Merge(unittest.TestCase):
@@ -93,6 +94,35 @@ class Merge(unittest.TestCase):
     @slow
     def test_a_new_home_that_has_replayed_a_merge_can_merge_again(self):
         self.restore_a_backup_from_before_the_merge(with_records=True)
+
+    def lose_the_end_of_a_right_that_was_given_in_the_split(self, let_return):
+        self.estate.stop("home")
+        self.twin.vote("region take-over")
+        self.twin(f"access add '{PASSING_RULE}'")
+        self.estate.back_up("twin")
+        let_return()
+        self.twin(f"access remove '{PASSING_RULE}'")
+        self.estate.restore("twin")
+        self.assertIn(PASSING_RULE, str(self.twin("access list")))
+
+    @slow
+    def test_a_restored_new_home_learns_from_its_standby_that_it_had_taken_a_right_away(self):
+        self.lose_the_end_of_a_right_that_was_given_in_the_split(lambda: self.merge(self.twin, self.estate.start("home")))
+        self.assertIn(PASSING_RULE, self.merge(self.twin, self.home, with_fingerprints=True))
+        self.assertNotIn(PASSING_RULE, str(self.twin("access list")))
+
+    @slow
+    def test_a_restored_new_home_learns_from_a_region_that_it_had_taken_a_right_away(self):
+        self.estate.add_region(lease="2s")
+
+        def link():
+            self.twin.link("eu", self.estate["eu"])
+            self.twin.share("pay", "eu", "2s")
+            until(lambda: self.estate.opens("eu"), "the region serves")
+
+        self.lose_the_end_of_a_right_that_was_given_in_the_split(link)
+        link()
+        self.assertNotIn(PASSING_RULE, str(self.twin("access list")))
 
     def test_an_old_home_that_is_restored_brings_nothing_outdated_back(self):
         self.home("key create pay/second")

@@ -1,4 +1,4 @@
-//! After a merge, home's keys replace those of the returning site, which is never without them.
+//! Home's keys replace those of a site that returns or catches up. Home may be lost at any moment of this.
 
 use super::KEY;
 use super::sites::{check_rows, paired_sites};
@@ -32,6 +32,11 @@ async fn stop_at(home: &mut World, returning: &World, is_due: impl Fn(&State) ->
         }
     }
     panic!("the return does not come this far");
+}
+
+fn has_two_versions(state: &State) -> bool {
+    let key = state.keys().get(&KeyName::new(KEY).unwrap());
+    key.is_some_and(|key| key.versions.iter().count() == 2)
 }
 
 /// Waits until home has been silent for long enough.
@@ -146,10 +151,6 @@ async fn a_version_stays_until_its_data_keys_have_their_new_wrappings() {
         if is_home_lost {
             main.run_unsealed().await;
             sign_merge(&eu, &main).await;
-            let has_two_versions = |state: &State| {
-                let key = state.keys().get(&KeyName::new(KEY).unwrap());
-                key.is_some_and(|it| it.versions.iter().count() == 2)
-            };
             stop_at(&mut eu, &main, has_two_versions).await;
             take_over(&main).await;
             assert_eq!(first_state(&main).await, KeyState::Active);
@@ -158,6 +159,37 @@ async fn a_version_stays_until_its_data_keys_have_their_new_wrappings() {
             assert_eq!(first_state(&main).await, KeyState::Destroyed);
         }
         assert_all_open(&main, &data_keys).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_standby_that_catches_up_keeps_a_version_until_its_data_keys_have_their_new_wrappings() {
+    for is_home_lost in [true, false] {
+        let (mut main, mut eu) = paired_sites().await;
+        let data_keys = register_many(&main).await;
+        main.step_version(KEY, 1, Step::Disable).await.unwrap();
+        lose_standby(&main, &mut eu).await;
+        main.step_version(KEY, 1, Step::Enable).await.unwrap();
+        main.rotate(KEY).await;
+        eventually("all are re-wrapped", async || {
+            main.key(KEY).await.versions[0].data_keys == 0
+        })
+        .await;
+        main.step_version(KEY, 1, Step::Deactivate).await.unwrap();
+
+        eu.run_unsealed().await;
+        if is_home_lost {
+            stop_at(&mut main, &eu, has_two_versions).await;
+            take_over(&eu).await;
+            assert!(eu.key(KEY).await.versions[0].data_keys > 0);
+            eu.step_version(KEY, 1, Step::Enable).await.unwrap();
+        } else {
+            eu.serves(KEY).await;
+            let first = eu.key(KEY).await.versions.remove(0);
+            assert_eq!((first.state(), first.data_keys), (KeyState::Deactivated, 0));
+        }
+        check_rows(&[&eu]).await;
+        assert_all_open(&eu, &data_keys).await;
     }
 }
 
