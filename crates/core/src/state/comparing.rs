@@ -61,18 +61,6 @@ impl State {
             }
         };
         let keyring = Some(keyring.unwrap_or(newest)).filter(|it| keyrings.contains(it))?;
-        let was_home = self.regions.role() == Role::Fenced
-            || self.regions.home().is_some_and(|it| it.merging().was_home);
-        let source = if was_home {
-            let split = self.shared.base.split_of(keyring.as_str());
-            let known = split.and_then(|it| it.keyrings.get(&keyring)).copied();
-            Source::Home(
-                split.map_or(Basis::Unknown, |it| it.basis),
-                known.unwrap_or(NO_COPY),
-            )
-        } else {
-            Source::Copy(self.whole_of(&keyring))
-        };
         let other = self.regions.fence().map(Fence::cluster);
         let links = self.regions.links().values();
         let links =
@@ -88,12 +76,26 @@ impl State {
                 .filter(|it| !keyrings.contains(*it))
                 .cloned()
                 .collect(),
+            source: self.source_of(&keyring),
             keyring,
-            source,
             states,
             later: Later::default(),
         };
         Some((page, next))
+    }
+
+    fn source_of(&self, keyring: &KeyringName) -> Source {
+        let was_home = self.regions.role() == Role::Fenced
+            || self.regions.home().is_some_and(|it| it.merging().was_home);
+        if !was_home {
+            return Source::Copy(self.whole_of(keyring));
+        }
+        let split = self.shared.base.split_of(keyring.as_str());
+        let known = split.and_then(|it| it.keyrings.get(keyring)).copied();
+        Source::Home(
+            split.map_or(Basis::Unknown, |it| it.basis),
+            known.unwrap_or(NO_COPY),
+        )
     }
 
     fn whole_of(&self, keyring: &KeyringName) -> Revision {

@@ -27,9 +27,9 @@ impl State {
         copy: &KeyCopy,
     ) -> Result<(), Refusal> {
         let (keyring, merging) = (copy.info.name.keyring(), home.merging_mut());
-        let spares =
+        let may_spare =
             self.has(Feature::Merges) && merging.passes.get(&keyring) != Some(&Pass::Second);
-        let spared = spares
+        let spared = may_spare
             .then(|| self.keys.with_needed_versions(copy))
             .flatten();
         let is_outdated = merging.outdated.contains_key(&keyring);

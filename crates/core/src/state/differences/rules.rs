@@ -26,21 +26,7 @@ impl Comparison<'_> {
             .chain(range.rules.keys())
             .chain(own_base.keys());
         let all: BTreeSet<_> = all.filter(is_in_range).collect();
-        let holders = |rule: &Rule| {
-            let (there, theirs) = range.rules.get(rule).copied().unwrap_or_default();
-            let here = access.contains(rule);
-            let base = match self.base.for_item(theirs.is_replayed) {
-                BaseOf::Home => Some(own_base.get(rule).map_or(here, |it| it.had_it)),
-                BaseOf::RestoredHome => Some(
-                    own_base
-                        .get(rule)
-                        .map_or(here, |base| base.restored.unwrap_or(base.had_it)),
-                ),
-                BaseOf::ReturningSite | BaseOf::RestoredSite => Some(theirs.had_it),
-                BaseOf::Nobody | BaseOf::Outdated => None,
-            };
-            (base, here, there)
-        };
+        let holders = |rule: &Rule| self.holders(rule, range);
         let is_gone = |it: &&Rule| holders(it) == (Some(true), false, false);
         let removed_by_both: Vec<_> = all.iter().copied().filter(is_gone).collect();
         let stays = |it: &Rule| !range.contains(it) || holders(it) != (Some(true), true, false);
@@ -89,6 +75,24 @@ impl Comparison<'_> {
             .into_iter()
             .filter_map(|it| self.widened(it));
         found.into_iter().chain(widened).collect()
+    }
+
+    /// Whether the base, home and the returning site have the rule. The first is `None` without a base.
+    fn holders(&self, rule: &Rule, range: &RuleRange) -> (Option<bool>, bool, bool) {
+        let (there, theirs) = range.rules.get(rule).copied().unwrap_or_default();
+        let (here, own) = (
+            self.state.access.contains(rule),
+            self.state.shared.base.rules().get(rule),
+        );
+        let base = match self.base.for_item(theirs.is_replayed) {
+            BaseOf::Home => Some(own.map_or(here, |base| base.had_it)),
+            BaseOf::RestoredHome => {
+                Some(own.map_or(here, |base| base.restored.unwrap_or(base.had_it)))
+            }
+            BaseOf::ReturningSite | BaseOf::RestoredSite => Some(theirs.had_it),
+            BaseOf::Nobody | BaseOf::Outdated => None,
+        };
+        (base, here, there)
     }
 
     /// A rule on `*` gives much more than the removed one, so only people can decide whether it must go.
