@@ -89,6 +89,8 @@ pub struct MergeFields {
     pub(crate) terms: BTreeMap<KeyringName, ShareTerms>,
     /// The other site of a pair that new secrets have ended. The takeovers of both sites still count, in the order of their epochs.
     pub(crate) former: Option<Box<Partner>>,
+    /// The home in whose revisions the copies count. `None` if it has sent no change yet.
+    pub(crate) copied_from: Option<ClusterId>,
     /// The keyrings whose keys home is replacing, each with the entry at which home had all its material.
     pub(crate) outdated: BTreeMap<KeyringName, Revision>,
     /// The keyrings in which home has ended versions that data keys here still needed.
@@ -160,7 +162,11 @@ impl Home {
 
     /// Whether the keyrings are those of an earlier home. No lease can be for them.
     pub fn keeps_keys_of_another(&self) -> bool {
-        self.keyrings.values().any(Position::is_kept)
+        self.keyrings.values().any(|it| it.share == Revision(0))
+    }
+
+    pub(crate) fn is_copied_from_home(&self) -> bool {
+        self.merging().copied_from == Some(self.cluster)
     }
 
     /// The keys of the link are derived from this.
@@ -238,6 +244,7 @@ impl Home {
 
     /// The copies go on under the shares of a new home.
     pub(crate) fn rename_shares(&mut self, shares: &BTreeMap<KeyringName, Revision>) {
+        self.merging_mut().copied_from = None;
         for (keyring, share) in shares {
             if let Some(position) = self.keyrings.get_mut(keyring) {
                 let first = self.later.first_shares.entry(keyring.clone());

@@ -187,11 +187,6 @@ impl Position {
         whole: Revision(0),
     };
 
-    /// Whether the copy is from an earlier link, and waits until a home has shown that it has these keys.
-    pub(crate) fn is_kept(&self) -> bool {
-        self.share == Revision(0)
-    }
-
     /// Whether the first copy is complete.
     pub fn is_complete(&self) -> bool {
         self.whole > Revision(0)

@@ -66,12 +66,8 @@ impl State {
         let links =
             links.filter(|it| *cursor == StatesCursor::START && Some(it.offer.region) == other);
         let shared = links.flat_map(|it| it.open_shares().map(|(keyring, _)| keyring));
-        let position = self
-            .regions
-            .home()
-            .and_then(|home| home.keyrings.get(&keyring));
         let page = StatesPage {
-            is_from_this_home: position.is_some_and(|position| !position.is_kept()),
+            is_from_this_home: self.regions.home().is_some_and(Home::is_copied_from_home),
             never_received: shared
                 .filter(|it| !keyrings.contains(*it))
                 .cloned()

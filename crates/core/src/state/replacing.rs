@@ -62,6 +62,7 @@ impl State {
                 position = ours.rewound();
             }
         }
+        home.merging_mut().copied_from = self.has(Feature::Merges).then_some(home.cluster);
         home.keyrings.insert(keyring.clone(), position);
         home.forget_own_changes_if_replaced();
         Ok(())

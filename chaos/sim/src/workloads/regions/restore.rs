@@ -46,6 +46,8 @@ pub(super) async fn lose_and_restore(
         let mut notes = world.notes.lock();
         (notes.lost, notes.restored) = (Some(place), Some(place));
     }
+    // The invariants overlook a site while its log is shorter than it was.
+    world.roles.lock().records[place] = leaves.len() as u64;
     let entries = (0..)
         .zip(leaves.clone())
         .map(|(sequence, leaf)| v1::AuditEntry {
