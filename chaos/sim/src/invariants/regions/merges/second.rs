@@ -72,7 +72,10 @@ impl SecondMerge<'_> {
             Subject::DataKey(_) => merged.has(subject) && self.record.has_deleted(subject),
             Subject::Rule(text) => {
                 let permits = |site: &Picture| site.has(subject) == text.starts_with("allow ");
-                permits(merged) && !permits(returning) && !is_given(subject)
+                // No rule can name an alias.
+                let name = text.rsplit(' ').next().unwrap_or_default();
+                let is_on_alias = merged.has(&Subject::Alias(name.to_owned()));
+                permits(merged) && !permits(returning) && !is_given(subject) && !is_on_alias
             }
             Subject::Name(_) | Subject::Policy(_) | Subject::Label(..) | Subject::Alias(_) => false,
         }
