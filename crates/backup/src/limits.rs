@@ -19,9 +19,6 @@ pub(crate) const NAMED_MAX: usize = 20;
 /// If the last record is this old, a restore counts as a loss. This is the shortest waiting period: in this time, the old cluster
 /// can have destroyed a key that no record speaks of.
 pub(crate) const SILENCE_MS_MAX: u64 = *conclave_core::limits::DESTRUCTION_WAIT_MS.start();
-/// The log of a new incarnation begins about this far after the last known entry, and its ids come from there. So nothing gets
-/// the id of something that was lost.
-pub(crate) const INDEX_GAP: u64 = 10_000_000_000;
 /// Rows wait in memory until their signature comes. No real state has this many bytes.
 pub(crate) const WAITING_BYTES_MAX: u64 = 3 << 30;
 /// The memory of such a row, besides its name and its value.
@@ -61,5 +58,5 @@ pub(crate) const IDENTITY_FILES_MAX: usize = 256;
 
 /// Whether a restore lies between two log indexes or node ids.
 pub fn are_incarnations_apart(one: u64, other: u64) -> bool {
-    one.abs_diff(other) > INDEX_GAP / 2
+    one.abs_diff(other) > conclave_core::limits::INDEX_GAP / 2
 }

@@ -3,7 +3,6 @@
 use crate::archive::Archive;
 use crate::check::{Verified, Waiting, later_pieces, record_of};
 use crate::error::BackupError;
-use crate::limits::INDEX_GAP;
 use crate::report::Report;
 use crate::source::Source;
 use crate::trust::Trust;
@@ -11,10 +10,11 @@ use crate::{Pieces, Sink};
 use conclave_core::audit::details::Restore;
 use conclave_core::audit::{Replayed, SEGMENT_LEVEL};
 use conclave_core::custody::Backup;
+use conclave_core::limits::INDEX_GAP;
 use conclave_core::members::Member;
 use conclave_core::{
-    AuditOperation, AuditRecord, AuditSequence, LogIndex, NodeId, Restoration, State, Table,
-    TimeMs, sha256,
+    AuditOperation, AuditRecord, AuditSequence, LogIndex, NodeId, Restoration, Revision, State,
+    Table, TimeMs, sha256,
 };
 use conclave_proto::v1::BackupPiece;
 use prost::Message as _;
@@ -364,6 +364,7 @@ impl Replay {
         self.state
             .postpone_destructions(&self.restoration, report.now);
         self.state.leave_forgotten_blocks(report.now);
+        self.restoration.through = Revision(self.highest);
         self.state.reincarnate(
             &self.restoration,
             (LogIndex(id.0), first),

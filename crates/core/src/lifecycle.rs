@@ -100,6 +100,11 @@ impl Transition {
 }
 
 impl Life {
+    pub(crate) const ACTIVE: Self = Self {
+        state: KeyState::Active,
+        earlier: None,
+    };
+
     pub(crate) const COMPROMISED: Self = Self {
         state: KeyState::Compromised,
         earlier: None,

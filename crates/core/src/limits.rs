@@ -185,6 +185,9 @@ pub const AWS_MATERIALS_MAX: usize = 26;
 pub const CLOUD_OTHERS_PER_TARGET_MAX: usize = 50_000;
 /// The cluster keeps a custodian's certificates only if they have at most this many bytes together.
 pub const CUSTODIAN_CHAIN_BYTES_MAX: usize = 8 << 10;
+/// The log of a new incarnation begins about this far after the last known entry, and its ids come from there. So nothing gets
+/// the id of something that was lost.
+pub const INDEX_GAP: u64 = 10_000_000_000;
 /// After a restore, a destruction whose replacement was lost waits at least this long.
 pub const SPARED_DESTRUCTION_WAIT_MS: u64 = 30 * 86_400_000;
 /// One entry changes the states of at most this many versions of a key.

@@ -10,6 +10,7 @@ use conclave_evidence::words::count;
 use std::io::{self, IsTerminal as _};
 
 const IF_PROTECTED: &str = "Only in a protection period can the custodians bring it back.";
+const IF_SHARED: &str = "\n  other sites may have used it, too. During a split, they may also have data keys under it that this site lacks";
 
 /// Binds the request to the key that the user has seen, because its name can go to another key while the question waits.
 pub(super) async fn confirm_deactivation(
@@ -33,6 +34,9 @@ pub(super) async fn confirm_deactivation(
         Ok(key) if !can_be_deactivated(&key, asked.version) => return Ok(()),
         Ok(key) => {
             text += &in_use(&key, asked.version);
+            if key.shared {
+                text += IF_SHARED;
+            }
             // The cluster must go on refusing an alias.
             if key.name == asked.name {
                 asked.name = hex::encode(key.key_id);

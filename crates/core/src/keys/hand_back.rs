@@ -138,9 +138,9 @@ impl Keys {
         }
         if merges {
             let versions = new.iter().map(|(number, _)| Some(number));
-            let parts = versions.chain(is_new.then_some(None));
-            let parts = parts.filter(|_| is_of_former_home).collect();
-            self.schedule_again(shared, (entry, access), copy, parts);
+            for part in versions.chain(is_new.then_some(None)) {
+                self.stop_again(shared, (entry, access), (copy, is_of_former_home), part);
+            }
             for (alias, _) in copy.aliases.iter().filter(|_| is_new) {
                 self.merge_alias(shared, (entry, access), id, alias);
             }
@@ -170,23 +170,23 @@ impl Keys {
         });
     }
 
-    /// A former home was the last to decide on what only it had. So its destructions stay scheduled.
-    fn schedule_again(
+    /// For a key or a version that has come back. A former home was the last to decide on what only it had, so its destructions stay
+    /// scheduled. What this site had stopped before a restore lost it stays stopped.
+    fn stop_again(
         &mut self,
         shared: &mut Shared,
         cause: (Entry, &Access),
-        copy: &KeyCopy,
-        parts: Vec<Option<VersionNumber>>,
-    ) {
-        for part in parts {
-            let version = copy.versions.iter().find(|(it, _)| Some(*it) == part);
-            let theirs = version.map_or(copy.info.state, |(_, it)| it.state);
-            let ours = self.own_life(copy.info.id, part);
-            let scheduled = ours.and_then(|it| it.after(Transition::ScheduleDestruction));
-            if let Some(life) = scheduled.filter(|it| it.state == theirs) {
-                self.merge_life(shared, cause, (copy.info.id, part), life);
-            }
-        }
+        (copy, is_of_former_home): (&KeyCopy, bool),
+        part: Option<VersionNumber>,
+    ) -> Option<()> {
+        let id = copy.info.id;
+        let version = copy.versions.iter().find(|(it, _)| Some(*it) == part);
+        let theirs = version.map_or(copy.info.state, |(_, it)| it.state);
+        let (ours, history) = (self.own_life(id, part)?, self.by_id(id)?.past(part));
+        let scheduled = ours.after(Transition::ScheduleDestruction);
+        let scheduled = scheduled.filter(|life| is_of_former_home && life.state == theirs);
+        let life = (shared.base).stopped_as_logged((id, part), scheduled.unwrap_or(ours), history);
+        self.merge_life(shared, cause, (id, part), life)
     }
 
     /// Adds a data key that this cluster lacks, or its compromise. Its version has come before it.

@@ -26,6 +26,11 @@ impl Key {
         all.filter(|(_, past)| *past != Past::default())
     }
 
+    pub(super) fn past(&self, part: Part) -> Past {
+        let version = part.and_then(|number| self.versions.get(number));
+        version.map_or(self.info.fields().past, |version| version.later.later.past)
+    }
+
     pub(super) fn scheduled_parts(&self) -> Vec<Part> {
         let is_scheduled = |(_, life): &(Part, Life)| life.state == KeyState::DestroyScheduled;
         self.lives()

@@ -10,7 +10,7 @@ use crate::context::Labels;
 use crate::entry::Entry;
 use crate::erasure::Spent;
 use crate::ids::{AuditSequence, DataKeyId, KeyId, Revision, TimeMs, VersionNumber};
-use crate::lifecycle::{KeyState, Transition};
+use crate::lifecycle::{KeyState, Life, Transition};
 use crate::material::Wrapped;
 use crate::names::KeyName;
 use crate::shared::Shared;
@@ -28,6 +28,8 @@ pub struct Restoration {
     pub until: Option<AuditSequence>,
     /// These versions have only a digest in place of their material.
     pub erased: ErasedRows,
+    /// The last revision that the backup and the records are known to have.
+    pub through: Revision,
     /// The newest revision that a replayed record names. `None` before the first.
     pub(crate) newest: Option<Revision>,
     /// Keys of which a newer version is lost.
@@ -44,6 +46,8 @@ pub struct Restoration {
     aliases: BTreeMap<KeyName, KeyId>,
     /// Material that its lender has taken back, and may lend again.
     returned: BTreeMap<KeyId, Wrapped>,
+    /// What the records have made of lost keys and versions. Another site may bring these back.
+    pub(crate) lost_lives: BTreeMap<Part, Life>,
     /// The states by the last records.
     pub(super) logged: BTreeMap<Part, KeyState>,
 }

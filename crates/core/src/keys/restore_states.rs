@@ -46,6 +46,8 @@ impl Keys {
             .by_id(id)
             .and_then(|key| Some((key, life_of(key, version).ok()?.state)));
         let Some((key, state)) = found else {
+            let life = restoration.lost_lives.entry(part).or_insert(Life::ACTIVE);
+            *life = life.after(logged).unwrap_or(*life);
             return Ok(Replayed::Needless);
         };
         let (name, asked) = (key.info.name.clone(), AuditSequence(record.sequence));

@@ -1,9 +1,11 @@
 //! Keeps a split, and what each key and rule was before this site first changed it there.
 
-use super::facts::KeyFacts;
+use super::facts::{KeyFacts, Past};
+use super::life::{Side, merge_life};
 use super::split::Split;
 use crate::codec::{self, Later};
 use crate::ids::{KeyId, VersionNumber};
+use crate::lifecycle::Life;
 use crate::names::KeyName;
 use crate::rows::{CorruptRow, RowSink, Rows, StoredRow, Table};
 use crate::rules::{Rule, Scope};
@@ -13,6 +15,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Begins the name of each row. They follow the rows of regions.
 pub(crate) const BASE_ROW: &[u8] = b"+~";
 
+/// A key as a whole, or one of its versions.
+type Part = (KeyId, Option<VersionNumber>);
+
 /// All of it is empty outside a split.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Base {
@@ -21,6 +26,8 @@ pub(crate) struct Base {
     /// Those of `keys`, in lower case. They have no row.
     names: BTreeSet<String>,
     rules: BTreeMap<Rule, RuleBase>,
+    /// The keys and versions that a restore has lost, and that its records have stopped.
+    lost_lives: BTreeMap<Part, Life>,
     /// The digests of the merged differences, because each node of each returning site sends all its states. Also the ids of the data keys
     /// that have come back.
     recorded: BTreeSet<[u8; 16]>,
@@ -71,6 +78,7 @@ enum Row {
     Key(KeyId),
     Rule(Rule),
     Recorded([u8; 16]),
+    LostLife(Part),
 }
 
 impl Row {
@@ -194,6 +202,26 @@ impl Base {
         }
     }
 
+    pub(crate) fn note_lost_life(&mut self, rows: &mut Rows, part: Part, life: Life) {
+        if !life.state.processes() {
+            Row::LostLife(part).save(rows, life);
+            self.lost_lives.insert(part, life);
+        }
+    }
+
+    /// The state of a lost key or version that comes back as `life`. The site that brings it may have missed its revocation.
+    pub(crate) fn stopped_as_logged(&self, part: Part, life: Life, history: Past) -> Life {
+        let Some(logged) = self.lost_lives.get(&part) else {
+            return life;
+        };
+        let side = |life, has_cancelled| Side {
+            life,
+            has_cancelled,
+        };
+        let ours = side(life, history.cancellations > 0);
+        merge_life(Some(Life::ACTIVE), ours, side(*logged, false), true)
+    }
+
     pub(crate) fn has_recorded(&self, digest: [u8; 16]) -> bool {
         self.recorded.contains(&digest)
     }
@@ -220,6 +248,7 @@ impl Base {
             Row::Key(_) => self.insert_key(row.only_field()?),
             Row::Rule(rule) => drop(self.rules.insert(rule, row.only_field()?)),
             Row::Recorded(digest) => drop(self.recorded.insert(digest)),
+            Row::LostLife(part) => drop(self.lost_lives.insert(part, row.only_field()?)),
         }
         Ok(())
     }
@@ -240,7 +269,9 @@ impl Base {
         let keys = self.keys.iter().map(|(id, it)| (Row::Key(*id), encode(it)));
         let rules = (self.rules.iter()).map(|(it, had)| (Row::Rule(it.clone()), encode(had)));
         let recorded = (self.recorded.iter()).map(|it| (Row::Recorded(*it), encode(())));
-        let all = split.chain(keys).chain(rules).chain(recorded);
+        let lost =
+            (self.lost_lives.iter()).map(|(part, life)| (Row::LostLife(*part), encode(life)));
+        let all = split.chain(keys).chain(rules).chain(recorded).chain(lost);
         all.map(|(row, value)| (row.name(), value)).collect()
     }
 }

@@ -123,10 +123,14 @@ impl Keys<'_> {
             is_used: (self.is_used_at_home)(part),
         };
         let has = if erasure.is_used { "has" } else { "has not" };
-        let fate = if part.is_some() && (self.is_wrapping)(part) {
-            format!("Home has data keys under it, so it is only scheduled for destruction. {KEEP}")
-        } else {
-            "It will be erased".to_owned()
+        let fate = match (part, (self.is_wrapping)(part)) {
+            (Some(_), true) => format!(
+                "Home has data keys under it, so it is only scheduled for destruction. {KEEP}"
+            ),
+            (None, true) => {
+                "It will be erased at once, with all data keys that home has under it".to_owned()
+            }
+            (_, false) => "It will be erased at once".to_owned(),
         };
         let words = format!("{fate}. Home {has} used it since the split");
         (words, Effect::Destroyed(part, merged, Some(erasure)))

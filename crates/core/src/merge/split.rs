@@ -5,7 +5,6 @@ use crate::ids::{AuditSequence, ClusterId, KeyId, Revision, TimeMs, VersionNumbe
 use crate::names::{KeyringName, RegionName};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Split {
@@ -23,17 +22,18 @@ pub struct Split {
     pub(crate) first_record: AuditSequence,
     /// What the custodians have agreed to erase when the other site of the pair has returned.
     pub(crate) erasures: BTreeSet<Erasure>,
-    /// Set if this site was restored during the split.
-    pub(crate) lost: Option<LostTime>,
+    /// If this site was restored: it may have lost its own changes after this revision.
+    pub(crate) restored_after: Option<Revision>,
+    /// The last restore, unless that has begun the split. Other sites may have returned and followed this one in the lost time.
+    pub(crate) restore: Option<RestorePoint>,
     pub(crate) later: Later<()>,
 }
 
-/// What a restore may have lost. Other sites may have returned and followed this one in that time.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct LostTime {
-    pub(crate) since: TimeMs,
-    /// A new incarnation begins far above the revisions of the last.
-    pub(crate) revisions: Range<Revision>,
+/// Where a restored state ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RestorePoint {
+    pub(crate) revision: Revision,
+    pub(crate) time: TimeMs,
 }
 
 /// What the base of a split is. The later a variant, the surer it is that the other site had the same state.

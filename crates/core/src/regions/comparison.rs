@@ -17,8 +17,8 @@ pub struct StatesPage {
     /// For the rules on `*` and for deletions: the keyring whose copy is the newest.
     pub keyring: KeyringName,
     pub(crate) source: Source,
-    /// Whether the copy has come from the cluster that gets this page, and so counts in this cluster's revisions.
-    pub(crate) is_from_this_home: bool,
+    /// The cluster in whose revisions a copy counts, if the site knows it.
+    pub(crate) copied_from: Option<ClusterId>,
     pub(crate) states: States,
     /// Only in the first page of a fenced site: keyrings that it has shared, and that the other site has not taken over.
     pub(crate) never_received: BTreeSet<KeyringName>,

@@ -89,8 +89,10 @@ pub struct MergeFields {
     pub(crate) terms: BTreeMap<KeyringName, ShareTerms>,
     /// The other site of a pair that new secrets have ended. The takeovers of both sites still count, in the order of their epochs.
     pub(crate) former: Option<Box<Partner>>,
-    /// The home in whose revisions the copies count. `None` if it has sent no change yet.
-    pub(crate) copied_from: Option<ClusterId>,
+    /// For the keyrings of an earlier link: see [`Home::copied_from`].
+    pub(crate) kept_from: Option<ClusterId>,
+    /// This standby was restored, and has not merged since. It may have been home in the lost time.
+    pub(crate) is_restored: bool,
     /// The keyrings whose keys home is replacing, each with the entry at which home had all its material.
     pub(crate) outdated: BTreeMap<KeyringName, Revision>,
     /// The keyrings in which home has ended versions that data keys here still needed.
@@ -98,13 +100,13 @@ pub struct MergeFields {
     later: Later<()>,
 }
 
-/// A key comes before its data keys. So a site reads home's changes twice if they end a version that wraps data keys here.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Pass {
-    /// Such versions stay as they are.
-    First,
-    /// The data keys have their new wrappings, so the versions end.
-    Second,
+/// A key comes before its data keys. So a site spares a version that home has ended while it wraps data keys here, and then reads home's
+/// changes again.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Pass {
+    /// The last pass has brought all data keys up to this revision of home.
+    pub(crate) complete_through: Revision,
+    pub(crate) has_spared: bool,
 }
 
 /// The votes of a region's custodians. Each is about one home and one copy, so it ends when either changes.
@@ -165,8 +167,13 @@ impl Home {
         self.keyrings.values().any(|it| it.share == Revision(0))
     }
 
-    pub(crate) fn is_copied_from_home(&self) -> bool {
-        self.merging().copied_from == Some(self.cluster)
+    /// The cluster in whose revisions the copies count. `None` if this site has kept them since before level 5, or in a pair.
+    pub(crate) fn copied_from(&self) -> Option<ClusterId> {
+        if self.keeps_keys_of_another() {
+            self.merging().kept_from
+        } else {
+            Some(self.cluster)
+        }
     }
 
     /// The keys of the link are derived from this.
@@ -206,7 +213,8 @@ impl Home {
     /// From now on, this site asks as if it had no keyring.
     pub(crate) fn mark_outdated(&mut self, since: Revision) {
         self.later.first_shares.clear();
-        self.merging_mut().passes.clear();
+        let merging = self.merging_mut();
+        (merging.passes, merging.kept_from, merging.is_restored) = Default::default();
         for (keyring, position) in &mut self.keyrings {
             *position = Position::UNLISTED;
             self.later.later.outdated.insert(keyring.clone(), since);
@@ -244,7 +252,6 @@ impl Home {
 
     /// The copies go on under the shares of a new home.
     pub(crate) fn rename_shares(&mut self, shares: &BTreeMap<KeyringName, Revision>) {
-        self.merging_mut().copied_from = None;
         for (keyring, share) in shares {
             if let Some(position) = self.keyrings.get_mut(keyring) {
                 let first = self.later.first_shares.entry(keyring.clone());

@@ -67,7 +67,7 @@ impl State {
             links.filter(|it| *cursor == StatesCursor::START && Some(it.offer.region) == other);
         let shared = links.flat_map(|it| it.open_shares().map(|(keyring, _)| keyring));
         let page = StatesPage {
-            is_from_this_home: self.regions.home().is_some_and(Home::is_copied_from_home),
+            copied_from: self.regions.home().and_then(Home::copied_from),
             never_received: shared
                 .filter(|it| !keyrings.contains(*it))
                 .cloned()

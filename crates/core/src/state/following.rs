@@ -87,6 +87,8 @@ impl State {
                 let (mut home, shared_rules) =
                     (Home::new(cluster, entry.revision), old.later.shares_rules);
                 (home.keyrings, home.rules_changed) = (old.keyrings.clone(), entry.revision);
+                home.merging_mut().kept_from =
+                    old.copied_from().filter(|_| self.has(Feature::Merges));
                 home.keep_keyrings();
                 self.logins.end_logins_of_home(&mut self.shared);
                 self.put_proposal(None);
@@ -219,7 +221,7 @@ impl State {
             }
             Update::Paired(id) => self.become_standby(entry, home, *id),
             Update::StepUp(handover) => self.step_up(entry, home, handover),
-            Update::Moved(moved) => Self::follow_new_home(home, moved)?,
+            Update::Moved(moved) => self.follow_new_home(home, moved)?,
             Update::Inherit(inheritance) if home.later.partner.is_some() => {
                 self.inherit(inheritance);
             }

@@ -172,6 +172,12 @@ impl State {
             .iter()
             .map(|(name, it)| (name.clone(), it.whole));
         self.begin_split((entry, entry.time), basis, copies, home.named());
+        let is_restored = home.merging().is_restored;
+        if let Some(mut split) = self.shared.base.split().filter(|_| is_restored).cloned() {
+            // Each copy of this site's own keys may be from the lost time.
+            split.restored_after = Some(crate::Revision(0));
+            self.shared.base.put_split(&mut self.shared.rows, split);
+        }
         // Home never had these, so it has not removed them.
         for rule in &own {
             (self.shared.base).note_rule(&mut self.shared.rows, rule, false);

@@ -27,14 +27,14 @@ impl State {
         copy: &KeyCopy,
     ) -> Result<(), Refusal> {
         let (keyring, merging) = (copy.info.name.keyring(), home.merging_mut());
-        let may_spare =
-            self.has(Feature::Merges) && merging.passes.get(&keyring) != Some(&Pass::Second);
+        let pass = merging.passes.get(&keyring).copied().unwrap_or_default();
+        let may_spare = self.has(Feature::Merges) && copy.info.revision > pass.complete_through;
         let spared = may_spare
             .then(|| self.keys.with_needed_versions(copy))
             .flatten();
         let is_outdated = merging.outdated.contains_key(&keyring);
         if spared.is_some() {
-            merging.passes.insert(keyring, Pass::First);
+            merging.passes.entry(keyring).or_default().has_spared = true;
         }
         let (subjects, copy) = (
             (&self.custodians, &self.access),
@@ -43,7 +43,7 @@ impl State {
         (self.keys).receive(&mut self.shared, subjects, entry, (copy, is_outdated))
     }
 
-    /// A copy with spared versions lacks changes. So it does not become whole, and gets no lease, before its second pass.
+    /// A copy with spared versions lacks changes. So it does not become whole, and gets no lease, before its next pass.
     pub(super) fn receive_position(
         &mut self,
         entry: Entry,
@@ -57,12 +57,19 @@ impl State {
                 self.delete_outdated(entry, keyring, *since)?;
                 merging.outdated.remove(keyring);
             }
-            if merging.passes.remove(keyring) == Some(Pass::First) {
-                merging.passes.insert(keyring.clone(), Pass::Second);
+            if merging
+                .passes
+                .remove(keyring)
+                .is_some_and(|pass| pass.has_spared)
+            {
+                let next = Pass {
+                    complete_through: position.whole,
+                    has_spared: false,
+                };
+                merging.passes.insert(keyring.clone(), next);
                 position = ours.rewound();
             }
         }
-        home.merging_mut().copied_from = self.has(Feature::Merges).then_some(home.cluster);
         home.keyrings.insert(keyring.clone(), position);
         home.forget_own_changes_if_replaced();
         Ok(())

@@ -8,7 +8,7 @@ use crate::entry::Entry;
 use crate::ids::{ClusterId, Fingerprint, Revision, TimeMs, VersionNumber};
 use crate::keys::{Key, Restoration};
 use crate::level::{Feature, Level};
-use crate::merge::{Basis, LostTime, Split};
+use crate::merge::{Basis, RestorePoint, Split};
 use crate::names::{KeyName, KeyringName, PrincipalName, RegionName};
 use crate::refusal::{PairRefusal, Refusal};
 use crate::regions::{Ballot, Decision, Home, LinkState, Proof, Regions, Role};
@@ -52,7 +52,8 @@ impl State {
             at,
             first_record: self.shared.audit.next(),
             erasures: BTreeSet::new(),
-            lost: None,
+            restored_after: None,
+            restore: None,
             later: Later::default(),
         });
         for (keyring, known) in keyrings {
@@ -108,24 +109,26 @@ impl State {
             home.later.home_since = entry.revision;
             self.put_home(home);
         }
+        let is_standby = self.has(Feature::Merges) && self.regions.role() == Role::Standby;
+        if let Some(mut home) = self.regions.home().filter(|_| is_standby).cloned() {
+            home.merging_mut().is_restored |= restoration.until.is_none();
+            self.put_home(home);
+        }
         let Some(mut split) = self.shared.base.split().filter(|it| it.is_open()).cloned() else {
             return;
         };
         let facts_of = |id| Some(self.keys.facts_of(self.keys.by_id(id)?));
         let has_rule = |rule: &_| self.access.contains(rule);
-        if let Some(lost) = &mut split.lost {
-            lost.revisions.end = entry.revision;
-        } else if split.basis != Basis::Backup && restoration.until.is_none() {
-            let shares = self.regions.shares();
-            let changed = shares.map(|(_, keyring, share)| self.regions.changed(keyring, share));
-            let last = changed
-                .chain(restoration.newest)
-                .fold(split.since, Ord::max);
-            split.lost = Some(LostTime {
-                since: self.time,
-                revisions: Revision(last.0.saturating_add(1))..entry.revision,
-            });
-            (self.shared.base).note_restore(&mut self.shared.rows, facts_of, has_rule);
+        if restoration.until.is_none() {
+            if split.basis != Basis::Backup || split.restored_after.is_some() {
+                let (revision, time) = (restoration.through, self.time);
+                split.restore = Some(RestorePoint { revision, time });
+                (self.shared.base).note_restore(&mut self.shared.rows, facts_of, has_rule);
+            }
+            split.restored_after.get_or_insert(restoration.through);
+        }
+        for (part, life) in &restoration.lost_lives {
+            (self.shared.base).note_lost_life(&mut self.shared.rows, *part, *life);
         }
         (split.since, split.first_record) = (entry.revision, self.shared.audit.next());
         // The last state that the regions had, too, is the one after the records.
@@ -194,7 +197,12 @@ impl State {
         let mut votes = self.regions.giving_up().cloned().unwrap_or_default();
         let mut ballot = Ballot::new(entry, self.cluster, &self.custodians, vote, note);
         if votes.add(&mut ballot, &decision, &mut Signatures::new())? {
-            let kept = self.split().filter(|it| it.basis == Basis::Copy).cloned();
+            // Leaving the other site drops the base. For a region, nothing would.
+            let is_paired = self.regions.partner().is_some();
+            let is_kept = |split: &&Split| {
+                split.basis == Basis::Copy || (split.basis == Basis::Backup && is_paired)
+            };
+            let kept = self.split().filter(is_kept).cloned();
             self.record_end(entry, format!("the custodians have given up {sites}"));
             self.forget_former_partner();
             match kept {

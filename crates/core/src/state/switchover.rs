@@ -149,7 +149,8 @@ impl State {
     }
 
     /// In a region whose link has a new home. The revisions of the copy mean nothing there.
-    pub(super) fn follow_new_home(home: &mut Home, moved: &Moved) -> Result<(), Refusal> {
+    pub(super) fn follow_new_home(&self, home: &mut Home, moved: &Moved) -> Result<(), Refusal> {
+        let copied_from = home.copied_from().filter(|_| self.has(Feature::Merges));
         if !home.turn_to(moved.home) {
             return Err(
                 RegionRefusal::Misfit("a home that it has not announced".to_owned()).into(),
@@ -163,6 +164,7 @@ impl State {
         } else {
             // Until they are copied again, uses get an error that a retry covers.
             home.later.reserved.extend(home.keyrings.keys().cloned());
+            home.merging_mut().kept_from = copied_from;
             home.keep_keyrings();
         }
         (home.later.epoch, home.listed, home.above) = (moved.epoch, Revision(0), Revision(0));

@@ -342,7 +342,10 @@ pub(crate) fn key(view: KeyView, now: &State) -> wire::Key {
         .by_id(info.id)
         .and_then(|it| now.last_versions(it));
     wire::Key {
-        shared: now.is_shared(&info.name),
+        shared: now.is_shared(&info.name)
+            || now
+                .split()
+                .is_some_and(|split| split.covers(info.name.keyring_str())),
         versions_left: left.and_then(|it| it.try_into().ok()),
         origin: wire_origin(info.fields().origin).into(),
         material_expires_at: loan.and_then(|it| it.until).map(timestamp),

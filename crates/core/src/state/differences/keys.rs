@@ -1,6 +1,7 @@
 //! The differences in one key, with its versions and aliases.
 
 use super::{BaseOf, Comparison};
+use crate::ids::VersionNumber;
 use crate::keys::{Key, Keys, name_after_release};
 use crate::lifecycle::{KeyState, Life, Transition};
 use crate::merge::{self, Difference, Effect, KeyFacts, Side, merge_key, merge_life};
@@ -101,11 +102,12 @@ impl Comparison<'_> {
         }
         let is_taken = state.keys.is_name_taken(&state.shared, &facts.name);
         let returned = Keys::returned_life(life, self.is_signed && !is_taken);
-        let to = if is_gone && self.is_signed {
-            life.state
+        let kept = if is_gone && self.is_signed {
+            life
         } else {
-            returned.state
+            returned
         };
+        let to = self.stopped_as_logged(facts, None, kept);
         let words = if is_taken {
             let name = name_after_release(&facts.name, facts.id);
             format!(
@@ -121,6 +123,16 @@ impl Comparison<'_> {
             Effect::Returns
         };
         Some(Difference::new(facts.name.as_str(), &words, None, effect))
+    }
+
+    fn stopped_as_logged(
+        &self,
+        key: &KeyFacts,
+        part: Option<VersionNumber>,
+        life: Life,
+    ) -> KeyState {
+        let base = &self.state.shared.base;
+        (base.stopped_as_logged((key.id, part), life, key.past(part))).state
     }
 
     /// The aliases of a key that only the returning site has come back with it, unless home uses their names.
@@ -162,9 +174,10 @@ impl Comparison<'_> {
             let words = match version.unwrap_or(Some(key.info.life())) {
                 None if life.state == KeyState::Destroyed && !self.is_signed => return None,
                 None => {
-                    let to = Keys::returned_life(*life, true).state;
+                    let returned = Keys::returned_life(*life, true);
                     let is_kept = self.is_signed && life.state == KeyState::DestroyScheduled;
-                    let to = if is_kept { life.state } else { to };
+                    let kept = if is_kept { *life } else { returned };
+                    let to = self.stopped_as_logged(&theirs.facts, *part, kept);
                     format!("only the returning site has it. It comes back {to}")
                 }
                 Some(_) if key.recoveries(*part) > theirs.facts.past(*part).recoveries => {

@@ -5,10 +5,11 @@ mod keys;
 mod rules;
 
 use super::State;
-use crate::ids::TimeMs;
+use crate::ids::{ClusterId, Revision, TimeMs};
 use crate::keys::Key;
 use crate::lifecycle::KeyState;
-use crate::merge::{Basis, Difference, Effect};
+use crate::limits::INDEX_GAP;
+use crate::merge::{Basis, Difference, Effect, Split};
 use crate::names::KeyringName;
 use crate::regions::{Source, States, StatesPage};
 
@@ -102,17 +103,18 @@ impl State {
         let split = split.filter(|_| site != Returning::Again);
         let ours = split.map_or(Basis::Unknown, |it| it.basis);
         let known = split.and_then(|it| it.keyrings.get(&page.keyring)).copied();
-        // The other site of a pair can only have a copy of this site's own keys.
-        let may_be_ahead = ours == Basis::Backup || (ours == Basis::Copy && !is_of_pair);
-        let is_own_copy = is_of_pair || page.is_from_this_home;
-        let lost = split
-            .and_then(|it| it.lost.as_ref())
-            .filter(|_| is_own_copy);
         let base = match page.source {
-            Source::Copy(whole) if lost.is_some_and(|lost| lost.revisions.contains(&whole)) => {
-                BaseOf::RestoredHome
+            Source::Copy(whole) => {
+                // The other site of a pair can only have a copy of this site's own keys.
+                let from = if is_of_pair {
+                    self.cluster
+                } else {
+                    page.copied_from
+                };
+                split.map_or(BaseOf::Outdated, |split| {
+                    self.base_of_copy((split, known), from, whole)
+                })
             }
-            Source::Copy(whole) if may_be_ahead && known < Some(whole) => BaseOf::Home,
             Source::Home(theirs, _) if is_of_pair && theirs >= ours.max(Basis::Backup) => {
                 BaseOf::ReturningSite
             }
@@ -121,13 +123,14 @@ impl State {
             }
             Source::Home(..) if ours > Basis::Unknown => BaseOf::Home,
             Source::Home(..) if is_of_pair => BaseOf::Nobody,
-            Source::Copy(_) | Source::Home(..) => BaseOf::Outdated,
+            Source::Home(..) => BaseOf::Outdated,
         };
         // A site that has taken its keyrings back does not know when the other one took them.
         let has_taken_back =
             ours != Basis::Copy && matches!(base, BaseOf::ReturningSite | BaseOf::Nobody);
-        let since = match lost.filter(|_| base == BaseOf::RestoredHome) {
-            Some(lost) => lost.since,
+        let restore = split.and_then(|split| split.restore);
+        let since = match restore.filter(|_| base == BaseOf::RestoredHome) {
+            Some(restore) => restore.time,
             None => split.filter(|_| !has_taken_back).map_or_default(|it| it.at),
         };
         let it = Comparison {
@@ -159,5 +162,36 @@ impl State {
         let apart =
             apart.map(|it| Difference::new(&format!("keyring {it}"), words, None, Effect::Listed));
         apart.chain(found).collect()
+    }
+
+    /// A copy is outdated only if this site is sure to have all its changes. `whole` is a revision of the cluster `from`, and `known` that
+    /// of the copy with which this site has taken over. Revisions of two clusters, or of two incarnations, say nothing about each other.
+    fn base_of_copy(
+        &self,
+        (split, known): (&Split, Option<Revision>),
+        from: Option<ClusterId>,
+        whole: Revision,
+    ) -> BaseOf {
+        let old_home = self.regions.home().map(|home| home.cluster);
+        let old_home = old_home.filter(|_| split.basis == Basis::Copy);
+        let from = from.or(old_home).or(self.cluster);
+        let is_outdated = if from == self.cluster {
+            if split
+                .restore
+                .is_some_and(|restore| restore.revision < whole)
+            {
+                return BaseOf::RestoredHome;
+            }
+            split.restored_after.is_none_or(|after| whole <= after)
+        } else {
+            let lag = known.and_then(|known| known.0.checked_sub(whole.0));
+            from == old_home && lag.is_some_and(|lag| lag < INDEX_GAP / 2)
+        };
+        // A first copy that is not complete lacks rules that nobody has removed.
+        if is_outdated || whole == Revision(0) {
+            BaseOf::Outdated
+        } else {
+            BaseOf::Home
+        }
     }
 }

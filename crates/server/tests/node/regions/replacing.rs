@@ -10,7 +10,7 @@ use crate::keys::{DAY_MS, Step, pairs};
 use crate::world::{World, assert_reason, eventually};
 use conclave_core::limits::FEED_PAGE_BYTES;
 use conclave_core::regions::Home;
-use conclave_core::{KeyName, State};
+use conclave_core::{KeyName, KeyState as CoreState, State};
 use conclave_proto::v1::{self as wire, KeyState};
 use std::time::Duration;
 use tokio::task::yield_now;
@@ -34,9 +34,15 @@ async fn stop_at(home: &mut World, returning: &World, is_due: impl Fn(&State) ->
     panic!("the return does not come this far");
 }
 
-fn has_two_versions(state: &State) -> bool {
+/// Of the versions of [`KEY`].
+fn states_in(state: &State) -> Vec<CoreState> {
     let key = state.keys().get(&KeyName::new(KEY).unwrap());
-    key.is_some_and(|key| key.versions.iter().count() == 2)
+    let versions = key.into_iter().flat_map(|key| key.versions.iter());
+    versions.map(|(_, version)| version.state).collect()
+}
+
+fn has_two_versions(state: &State) -> bool {
+    states_in(state).len() == 2
 }
 
 /// Waits until home has been silent for long enough.
@@ -191,6 +197,39 @@ async fn a_standby_that_catches_up_keeps_a_version_until_its_data_keys_have_thei
         check_rows(&[&eu]).await;
         assert_all_open(&eu, &data_keys).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_version_that_ends_during_the_second_pass_stays_too() {
+    let (mut main, mut eu) = paired_sites().await;
+    let data_keys = register_many(&main).await;
+    let end_primary = async |home: &World, number: u32| {
+        home.rotate(KEY).await;
+        eventually("all are re-wrapped", async || {
+            let key = home.key(KEY).await;
+            key.primary_version > number && key.data_keys_to_rewrap == 0
+        })
+        .await;
+        home.step_version(KEY, number, Step::Deactivate)
+            .await
+            .unwrap();
+    };
+    lose_standby(&main, &mut eu).await;
+    end_primary(&main, 1).await;
+    eu.run_unsealed().await;
+    let is_in_second_pass =
+        |state: &State| states_in(state).first() == Some(&CoreState::Deactivated);
+    stop_at(&mut main, &eu, is_in_second_pass).await;
+    eu.stop().await;
+    main.run_unsealed().await;
+    main.outwait_leases().await;
+    end_primary(&main, 2).await;
+
+    eu.run_unsealed().await;
+    stop_at(&mut main, &eu, |state| states_in(state).len() == 3).await;
+    take_over(&eu).await;
+    assert!(eu.key(KEY).await.versions[1].data_keys > 0);
+    assert_all_open(&eu, &data_keys).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,4 +1,4 @@
-//! Judges a merge that makes up for an earlier one, which a restore or a takeover has undone in one site.
+//! Judges a merge that makes up for an earlier merge or a switchover, which a restore or a takeover has undone in one site.
 
 use super::picture::{Picture, State, Subject, subjects};
 use super::record::Record;
@@ -7,7 +7,7 @@ use conclave_checker::invariants::Violation;
 
 pub(crate) struct SecondMerge<'a> {
     pub(crate) record: &'a Record,
-    /// What the returning site has. It includes the first merge.
+    /// What the returning site has. It includes all that home has lost.
     pub(crate) returning: &'a Picture,
     pub(crate) home: &'a Picture,
     /// Home, if the first merge has dropped the rights that it gave in the split. It may give them after all.

@@ -95,6 +95,9 @@ impl Split<'_> {
         let splits = *[0, 1, 1, 1, 1, 1, 2, 2]
             .choose(&mut self.rng)
             .expect("there are some");
+        if splits == 0 {
+            Box::pin(self.lose_switchover()).await?;
+        }
         for left in (0..splits).rev() {
             Box::pin(self.split_and_merge(left == 0)).await?;
             if left == 0 || self.rng.random() {

@@ -1,4 +1,4 @@
-//! What undoes the last merge of a run in one site, so that the sites must merge again.
+//! What undoes a merge or a switchover in one site, so that the sites must merge again.
 
 use super::{Split, relink, use_everywhere, within};
 use crate::invariants::broken;
@@ -20,7 +20,7 @@ use std::future::pending;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// Home gives this right in the split, and takes it away after the merge. The third region has its keyring, too.
+/// Home gives this right before the backup, and takes it away in the lost time. The third region has its keyring, too.
 const PASSING_RULE: &str = "allow temp decrypt on cards";
 const TICK: Duration = Duration::from_millis(1);
 
@@ -76,6 +76,30 @@ impl Split<'_> {
         within("a proposal", Box::pin(pair::propose(world, home))).await?;
         self.merge_again([&returning, &restored], None).await?;
         within("a look at the rules", check_rule_is_gone(world, home)).await?
+    }
+
+    /// The new home is restored from a backup of its time as the standby, and takes over.
+    pub(super) async fn lose_switchover(&mut self) -> Result<(), Violation> {
+        let (world, home, heir) = (self.world, self.world.home(), self.world.standby());
+        world.count("switchover lost in a restore");
+        change_rules(world, home, requests::add_rule(PASSING_RULE)).await?;
+        self.work(&[home], 15..=25).await?;
+        let picture = self.common_picture().await?;
+        self.record.agree(picture);
+        self.back_up(heir).await?;
+        let records = logs_and_disks::leaves(&world.sites[heir]).len();
+        within("a switchover", pair::settle(world, heir)).await?;
+        self.work(&[heir], 8..=20).await?;
+        change_rules(world, heir, requests::remove_rule(PASSING_RULE)).await?;
+        let returning = self.common_picture().await?;
+        self.restore(heir, records).await?;
+        self.take_over(heir).await?;
+        let restored = self.picture_of(heir).await?;
+        within("a proposal", Box::pin(pair::propose(world, heir))).await?;
+        self.merge_again([&returning, &restored], None).await?;
+        world.roles.lock().may_have_two_homes = false;
+        within("linking the other region", Box::pin(relink(world, heir))).await?;
+        within("a look at the rules", check_rule_is_gone(world, heir)).await?
     }
 
     /// The returning site is home afterwards.
