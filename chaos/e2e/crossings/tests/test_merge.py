@@ -10,7 +10,7 @@ FIRST = "pay/first"
 PASSING_RULE = "allow temp decrypt on pay"
 
 
-class Merge(unittest.TestCase):
+class Pair(unittest.TestCase):
     def setUp(self):
         self.estate = self.enterContext(Estate())
         self.estate.open(nodes=1)
@@ -19,7 +19,7 @@ class Merge(unittest.TestCase):
         self.estate["twin"].pair_with(self.estate.home, home=self.estate.home)
         self.home, self.twin = self.estate.home, self.estate["twin"]
 
-    def merge(self, home, returning, with_fingerprints=False):
+    def merge(self, home, returning, with_fingerprints=False, awaits_others=False):
         """Returns the difference."""
         until(lambda: home.pair_fingerprint() and returning.pair_fingerprint(), lambda: f"{home.pair()}, {returning.pair()}")
         shown = home.pair()["differences"]
@@ -27,9 +27,11 @@ class Merge(unittest.TestCase):
         for site, fingerprint in zip((returning, home), prints, strict=True):
             site.vote(f"region merge {fingerprint}")
         until(lambda: home.is_home_of(returning) and self.estate.opens("home") and self.estate.opens("twin"), "both sites open everything")
-        self.assertFalse(home("region status").get("split"))
+        self.assertEqual(bool(home("region status").get("split")), awaits_others)
         return "\n".join(shown)
 
+
+class Merge(Pair):
     def test_the_return_takes_one_command_for_each_custodian_and_a_switchover(self):
         fence_home(self.estate)
         self.assertIn(f"{FIRST} version 2: only the returning site has it", self.merge(self.twin, self.home))
@@ -123,6 +125,12 @@ class Merge(unittest.TestCase):
         self.lose_the_end_of_a_right_that_was_given_in_the_split(link)
         link()
         self.assertNotIn(PASSING_RULE, str(self.twin("access list")))
+
+    @slow
+    def test_a_deactivation_in_a_split_warns_of_the_other_sites_data_keys(self):
+        self.estate.stop("home")
+        self.twin.vote("region take-over")
+        self.assertIn(b"During a split", self.twin.attempt(f"key deactivate {FIRST}", check=True).stderr)
 
     def test_an_old_home_that_is_restored_brings_nothing_outdated_back(self):
         self.home("key create pay/second")
