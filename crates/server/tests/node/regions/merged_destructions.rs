@@ -33,7 +33,7 @@ async fn no_destruction_is_undone_or_revived() {
     assert_eq!(state_of(&eu, OTHER).await, KeyState::DestroyScheduled);
 
     let shown = come_back(&mut main, &eu).await;
-    assert_lists(&shown, "demo/gone:", "erased. Home has used it");
+    assert_lists(&shown, "demo/gone:", "erased at once. Home has used it");
     for site in [&main, &eu] {
         assert_eq!(state_of(site, OTHER).await, KeyState::Disabled);
         assert_eq!(state_of(site, DOOMED).await, KeyState::DestroyScheduled);
