@@ -105,7 +105,7 @@ class Estate(ExitStack):
         self.shares = {it: it.read_bytes() for it in site.folder.iterdir() if it.suffix in (".share", ".identity")}
         self.verifier_key = site("audit root")["verifier_key"]
 
-    def restore(self, name: str, with_records: bool = False) -> None:
+    def restore(self, name: str, with_records: bool = False, options: str = "") -> None:
         """Loses all that came after the backup."""
         records = "--records records --checkpoint checkpoint" if with_records else ""
         if with_records:
@@ -119,7 +119,7 @@ class Estate(ExitStack):
         config = self[name].folder / "node1.toml"
         config.write_text(self.restored.setdefault(name, config.read_text()))
         self[name].run("openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out node1.key")
-        restore(self.folder / name, f"--file backup {records} --verifier-key {self.verifier_key} --accept-loss")
+        restore(self.folder / name, f"--file backup {records} {options} --verifier-key {self.verifier_key} --accept-loss")
         self.start(name)
         self.values["run"] += 1
 

@@ -5,6 +5,7 @@ import unittest
 from contextlib import ExitStack
 from pathlib import Path
 
+from estates import Estate
 from harness import dev_cluster, run, slow, until
 from programs import restore
 from sites import Site
@@ -52,6 +53,24 @@ class Case(unittest.TestCase):
 
 
 class LostHome(Case):
+    @slow
+    def test_a_region_that_was_linked_after_the_backup_brings_its_revocations(self):
+        with Estate() as estate:
+            estate.open(nodes=1)
+            home, rule = estate.home, "allow temp decrypt on pay"
+            home("key create pay/second")
+            home(f"access add '{rule}'")
+            estate.back_up("home")
+            estate.add_region(lease="2s")
+            home("key disable pay/second")
+            home(f"access remove '{rule}'")
+            estate.restore("home")
+            home("access add 'allow later audit on *'")
+            estate.add_region(lease="2s")
+            self.assertEqual(home("key get pay/second")["state"], "DISABLED")
+            self.assertNotIn(rule, str(home("access list")))
+            self.assertIn("allow later", str(home("access list")))
+
     def test_the_heir_gets_a_version_that_only_the_other_region_has(self):
         home = self.start_home()
         heir, other = (self.region_of(home, it, "2s") for it in ("heir", "other"))

@@ -30,6 +30,15 @@ class Pair(unittest.TestCase):
         self.assertEqual(bool(home("region status").get("split")), awaits_others)
         return "\n".join(shown)
 
+    def link_region(self, home):
+        if "eu" in [it["name"] for it in home("region status")["regions"]]:
+            home("region wait")
+            home("region remove eu --force")
+        until(lambda: not self.estate["eu"].leased(), "the old lease ends")
+        home.link("eu", self.estate["eu"])
+        home.share("pay", "eu", "2s")
+        until(lambda: self.estate.opens("eu"), "the region serves")
+
 
 class Merge(Pair):
     def test_the_return_takes_one_command_for_each_custodian_and_a_switchover(self):
@@ -116,14 +125,8 @@ class Merge(Pair):
     @slow
     def test_a_restored_new_home_learns_from_a_region_that_it_had_taken_a_right_away(self):
         self.estate.add_region(lease="2s")
-
-        def link():
-            self.twin.link("eu", self.estate["eu"])
-            self.twin.share("pay", "eu", "2s")
-            until(lambda: self.estate.opens("eu"), "the region serves")
-
-        self.lose_the_end_of_a_right_that_was_given_in_the_split(link)
-        link()
+        self.lose_the_end_of_a_right_that_was_given_in_the_split(lambda: self.link_region(self.twin))
+        self.link_region(self.twin)
         self.assertNotIn(PASSING_RULE, str(self.twin("access list")))
 
     @slow
@@ -131,6 +134,21 @@ class Merge(Pair):
         self.estate.stop("home")
         self.twin.vote("region take-over")
         self.assertIn(b"During a split", self.twin.attempt(f"key deactivate {FIRST}", check=True).stderr)
+
+    @slow
+    def test_a_right_on_a_key_from_the_split_is_no_edit_of_a_removed_rule(self):
+        self.home(f"access add '{PASSING_RULE}'")
+        self.home("region wait")
+        self.estate.stop("twin")
+        self.home(f"access remove '{PASSING_RULE}'")
+        self.estate.stop("home")
+        self.estate.start("twin")
+        self.twin.vote("region take-over")
+        self.twin(f"access remove '{PASSING_RULE}'")
+        self.twin("key create pay/new")
+        self.twin(f"access add '{PASSING_RULE}/new'")
+        self.merge(self.twin, self.estate.start("home"))
+        self.assertIn(f"{PASSING_RULE}/new", str(self.twin("access list")))
 
     def test_an_old_home_that_is_restored_brings_nothing_outdated_back(self):
         self.home("key create pay/second")

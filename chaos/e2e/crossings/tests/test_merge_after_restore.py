@@ -31,14 +31,6 @@ class MergeAfterRestore(Pair):
             self.home(f"key create own/key-{number}")
         self.home(f"key label {SECOND} a=b")
 
-    def link_region(self, home):
-        if "eu" in [it["name"] for it in home("region status")["regions"]]:
-            home("region wait")
-            home("region remove eu --force")
-        home.link("eu", self.estate["eu"])
-        home.share("pay", "eu", "2s")
-        until(lambda: self.estate.opens("eu"), "the region serves")
-
     @slow
     def test_a_standby_that_is_restored_to_before_a_switchover_and_takes_over(self):
         self.estate.back_up("twin")
@@ -112,6 +104,30 @@ class MergeAfterRestore(Pair):
         self.estate.restore("home")
         self.merge(self.home, self.twin, with_fingerprints=True)
         self.assertIn("DATA_KEY_NOT_FOUND", self.home.refusal(f"datakey get {data_key}"))
+
+    @slow
+    def test_a_keyring_that_was_shared_after_the_backup(self):
+        self.home("key create late/first")
+        self.home("access add 'allow temp decrypt on late'")
+        self.estate.back_up("home")
+        self.home.share("late", "twin", "2s")
+        until(lambda: "late" in self.twin.leased())
+        self.home("key disable late/first")
+        self.home("access remove 'allow temp decrypt on late'")
+        self.estate.restore("home")
+        self.assertIn("Share it again", self.merge(self.home, self.twin, with_fingerprints=True))
+        self.assertEqual(self.home("key get late/first")["state"], "DISABLED")
+        self.assertNotIn("on late", str(self.home("access list")))
+
+    @slow
+    def test_an_undo_lists_the_later_changes_and_makes_none(self):
+        self.estate.back_up("home")
+        self.home(f"key deactivate {SECOND} --yes")
+        self.home(f"access remove '{RULE}'")
+        self.estate.restore("home", with_records=True, options=f"--undo {SECOND}")
+        lines = self.merge(self.home, self.twin, with_fingerprints=True).splitlines()
+        self.assertEqual([("home cannot" in it, RULE in it) for it in lines], [(True, False), (True, True)])
+        self.assertEqual(self.rights(self.home), (True, True))
 
     def test_lost_keys_come_back_as_the_records_have_left_them(self):
         self.estate.back_up("home")

@@ -41,7 +41,7 @@ impl Keys {
 
     /// `None` outside a split.
     pub(super) fn facts_in_split(&self, shared: &Shared, name: &KeyName) -> Option<KeyFacts> {
-        shared.base.split_of(name.keyring_str())?;
+        shared.base.kept_for(name.keyring_str())?;
         self.named(name).map(|(key, _)| self.facts_of(key))
     }
 

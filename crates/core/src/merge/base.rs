@@ -4,13 +4,14 @@ use super::facts::{KeyFacts, Past};
 use super::life::{Side, merge_life};
 use super::split::Split;
 use crate::codec::{self, Later};
-use crate::ids::{KeyId, VersionNumber};
+use crate::ids::{KeyId, Revision, VersionNumber};
 use crate::lifecycle::Life;
 use crate::names::KeyName;
 use crate::rows::{CorruptRow, RowSink, Rows, StoredRow, Table};
 use crate::rules::{Rule, Scope};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 /// Begins the name of each row. They follow the rows of regions.
 pub(crate) const BASE_ROW: &[u8] = b"+~";
@@ -18,7 +19,7 @@ pub(crate) const BASE_ROW: &[u8] = b"+~";
 /// A key as a whole, or one of its versions.
 type Part = (KeyId, Option<VersionNumber>);
 
-/// All of it is empty outside a split.
+/// All but `lost` is empty outside a split.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Base {
     split: Option<Box<Split>>,
@@ -28,6 +29,8 @@ pub(crate) struct Base {
     rules: BTreeMap<Rule, RuleBase>,
     /// The keys and versions that a restore has lost, and that its records have stopped.
     lost_lives: BTreeMap<Part, Life>,
+    /// The revisions that the last restore may have lost. It cannot know whether another site has them.
+    lost: Option<Range<Revision>>,
     /// The digests of the merged differences, because each node of each returning site sends all its states. Also the ids of the data keys
     /// that have come back.
     recorded: BTreeSet<[u8; 16]>,
@@ -79,6 +82,7 @@ enum Row {
     Rule(Rule),
     Recorded([u8; 16]),
     LostLife(Part),
+    Lost,
 }
 
 impl Row {
@@ -110,15 +114,32 @@ impl Base {
         self.split_of(keyring).filter(|it| it.is_open())
     }
 
+    /// The split, if this site keeps a base of this keyring.
+    pub(crate) fn kept_for(&self, keyring: &str) -> Option<&Split> {
+        let is_kept = |split: &&Split| split.is_of_restored_site() || split.covers(keyring);
+        self.split().filter(is_kept)
+    }
+
+    pub(crate) fn lost(&self) -> Option<&Range<Revision>> {
+        self.lost.as_ref()
+    }
+
+    pub(crate) fn note_lost(&mut self, rows: &mut Rows, revisions: Range<Revision>) {
+        Row::Lost.save(rows, &revisions);
+        self.lost = Some(revisions);
+    }
+
     pub(crate) fn put_split(&mut self, rows: &mut Rows, split: Split) {
         Row::Split.save(rows, &split);
         self.split = Some(split.into());
     }
 
     pub(crate) fn clear(&mut self, rows: &mut Rows) {
+        let lost = self.lost.take();
         for name in std::mem::take(self).rows().into_keys() {
             rows.remove(Table::Aliases, name);
         }
+        self.lost = lost;
     }
 
     pub(crate) fn key(&self, id: KeyId) -> Option<&KeyBase> {
@@ -148,7 +169,7 @@ impl Base {
         key: KeyFacts,
         part: Option<VersionNumber>,
     ) {
-        if self.split_of(key.name.keyring_str()).is_some() {
+        if self.kept_for(key.name.keyring_str()).is_some() {
             let known = self.keys.get(&key.id).cloned();
             let mut base = known.unwrap_or_else(|| KeyBase::new(key));
             base.destroyed.insert(part);
@@ -194,8 +215,8 @@ impl Base {
     }
 
     pub(crate) fn note_rule(&mut self, rows: &mut Rows, rule: &Rule, had_it: bool) {
-        let covers = |it: &Split| rule.scope == Scope::All || it.covers(rule.scope.keyring());
-        if self.split().is_some_and(covers) && !self.rules.contains_key(rule) {
+        let is_kept = rule.scope == Scope::All || self.kept_for(rule.scope.keyring()).is_some();
+        if self.split.is_some() && is_kept && !self.rules.contains_key(rule) {
             let base = RuleBase::new(had_it);
             Row::Rule(rule.clone()).save(rows, base);
             self.rules.insert(rule.clone(), base);
@@ -248,6 +269,7 @@ impl Base {
             Row::Key(_) => self.insert_key(row.only_field()?),
             Row::Rule(rule) => drop(self.rules.insert(rule, row.only_field()?)),
             Row::Recorded(digest) => drop(self.recorded.insert(digest)),
+            Row::Lost => self.lost = Some(row.only_field()?),
             Row::LostLife(part) => drop(self.lost_lives.insert(part, row.only_field()?)),
         }
         Ok(())
@@ -269,9 +291,15 @@ impl Base {
         let keys = self.keys.iter().map(|(id, it)| (Row::Key(*id), encode(it)));
         let rules = (self.rules.iter()).map(|(it, had)| (Row::Rule(it.clone()), encode(had)));
         let recorded = (self.recorded.iter()).map(|it| (Row::Recorded(*it), encode(())));
-        let lost =
+        let lives =
             (self.lost_lives.iter()).map(|(part, life)| (Row::LostLife(*part), encode(life)));
-        let all = split.chain(keys).chain(rules).chain(recorded).chain(lost);
+        let lost = self.lost.iter().map(|range| (Row::Lost, encode(range)));
+        let all = split
+            .chain(keys)
+            .chain(rules)
+            .chain(recorded)
+            .chain(lives)
+            .chain(lost);
         all.map(|(row, value)| (row.name(), value)).collect()
     }
 }

@@ -95,6 +95,30 @@ impl Difference {
         let words = format!("home cannot {change} it, so repeat this change by hand: {refusal}");
         Self::of_rule(rule, &words, Effect::Lost)
     }
+
+    /// This change, for a home that does not make it. `None` for a compromise, which comes back with the material, or for no change.
+    pub(crate) fn left_out(self) -> Option<Self> {
+        let is_change = match self.effect {
+            Effect::Listed | Effect::Lost | Effect::Returns => false,
+            Effect::Life(_, life) => life != Life::COMPROMISED,
+            Effect::DataKey(_, step) => step != DataKeyStep::MarkCompromised,
+            Effect::Destroyed(..)
+            | Effect::Recovery(_)
+            | Effect::Label(..)
+            | Effect::Alias(_)
+            | Effect::Rule(..) => true,
+        };
+        let line = format!(
+            "{}. But home cannot do this, because its restore has gone back on purpose",
+            self.line
+        );
+        is_change.then(|| Self {
+            digest: codec::digest(&(self.digest, &line)),
+            line,
+            effect: Effect::Lost,
+            key: self.key,
+        })
+    }
 }
 
 impl Effect {

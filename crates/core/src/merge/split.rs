@@ -26,6 +26,8 @@ pub struct Split {
     pub(crate) restored_after: Option<Revision>,
     /// The last restore, unless that has begun the split. Other sites may have returned and followed this one in the lost time.
     pub(crate) restore: Option<RestorePoint>,
+    /// A restore with `--until` has left this site's later changes out. No copy may bring them back.
+    pub(crate) has_gone_back: bool,
     pub(crate) later: Later<()>,
 }
 
@@ -64,6 +66,11 @@ impl Split {
 
     pub fn covers(&self, keyring: &str) -> bool {
         self.keyrings.keys().any(|it| it.as_str() == keyring)
+    }
+
+    /// A restored site may have shared any keyring in the lost time.
+    pub(crate) fn is_of_restored_site(&self) -> bool {
+        self.restored_after.is_some() || self.has_gone_back
     }
 
     /// For messages.

@@ -8,7 +8,7 @@ use crate::ids::{ClusterId, Fingerprint, TimeMs};
 use crate::keys::check_shareable;
 use crate::level::Feature;
 use crate::limits::QUOTA_PERCENT_DEFAULT;
-use crate::merge::{Basis, Difference, Summary};
+use crate::merge::{Basis, Difference, Split, Summary};
 use crate::names::{KeyringName, RegionName};
 use crate::places::PlaceKind;
 use crate::refusal::{Refusal, RegionRefusal};
@@ -31,15 +31,20 @@ impl State {
         self.has(Feature::Merges) && self.regions.role() == Role::Home
     }
 
-    /// What a merge would find in a page of the other site. This site says nothing about a keyring that it has never shared.
+    /// What a merge would find in a page of the other site. This site says nothing about a keyring that it surely has never shared.
     pub fn preview(&self, page: &StatesPage) -> Vec<Difference> {
-        let found =
-            (self.has_shared(&page.keyring)).then(|| self.differences(page, Returning::Partner));
+        let is_restored = self
+            .shared
+            .base
+            .split()
+            .is_some_and(Split::is_of_restored_site);
+        let found = (is_restored || self.has_shared(&page.keyring))
+            .then(|| self.differences(page, Returning::Partner));
         found.unwrap_or_default()
     }
 
     /// Whether the other site may have this keyring from this one.
-    fn has_shared(&self, keyring: &KeyringName) -> bool {
+    pub(super) fn has_shared(&self, keyring: &KeyringName) -> bool {
         let is_former =
             |kind: &PlaceKind| matches!(kind, PlaceKind::FormerRegion(it) if it == keyring);
         let is_taken = |it: &Home| it.later.taken.contains(keyring);

@@ -54,6 +54,7 @@ impl State {
             erasures: BTreeSet::new(),
             restored_after: None,
             restore: None,
+            has_gone_back: false,
             later: Later::default(),
         });
         for (keyring, known) in keyrings {
@@ -109,17 +110,17 @@ impl State {
             home.later.home_since = entry.revision;
             self.put_home(home);
         }
-        let is_standby = self.has(Feature::Merges) && self.regions.role() == Role::Standby;
-        if let Some(mut home) = self.regions.home().filter(|_| is_standby).cloned() {
-            home.merging_mut().is_restored |= restoration.until.is_none();
-            self.put_home(home);
+        if self.has(Feature::Merges) && restoration.until.is_none() {
+            self.note_loss(restoration, entry);
         }
         let Some(mut split) = self.shared.base.split().filter(|it| it.is_open()).cloned() else {
             return;
         };
         let facts_of = |id| Some(self.keys.facts_of(self.keys.by_id(id)?));
         let has_rule = |rule: &_| self.access.contains(rule);
-        if restoration.until.is_none() {
+        if restoration.until.is_some() {
+            (split.has_gone_back, split.restored_after, split.restore) = (true, None, None);
+        } else {
             if split.basis != Basis::Backup || split.restored_after.is_some() {
                 let (revision, time) = (restoration.through, self.time);
                 split.restore = Some(RestorePoint { revision, time });
@@ -140,6 +141,17 @@ impl State {
             (self.shared.base).move_up(&mut self.shared.rows, facts_of, has_rule);
         }
         self.shared.base.put_split(&mut self.shared.rows, split);
+    }
+
+    /// Other sites may have what came after the restored state, also if this state knows of no such site.
+    fn note_loss(&mut self, restoration: &Restoration, entry: Entry) {
+        let first = Revision(restoration.through.0.saturating_add(1));
+        (self.shared.base).note_lost(&mut self.shared.rows, first..entry.revision);
+        let is_standby = self.regions.role() == Role::Standby;
+        if let Some(mut home) = self.regions.home().filter(|_| is_standby).cloned() {
+            home.merging_mut().is_restored = true;
+            self.put_home(home);
+        }
     }
 
     /// A takeover below level 5 has begun no split.

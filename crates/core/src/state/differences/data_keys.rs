@@ -1,6 +1,7 @@
 //! The differences in registered data keys.
 
-use super::{BaseOf, Comparison};
+use super::Comparison;
+use super::base::BaseOf;
 use crate::erasure::Spent;
 use crate::ids::DataKeyId;
 use crate::merge::{DataKeyFacts, DataKeyStep, Difference, Effect, merge_data_key};

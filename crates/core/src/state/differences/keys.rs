@@ -1,6 +1,7 @@
 //! The differences in one key, with its versions and aliases.
 
-use super::{BaseOf, Comparison};
+use super::Comparison;
+use super::base::BaseOf;
 use crate::ids::VersionNumber;
 use crate::keys::{Key, Keys, name_after_release};
 use crate::lifecycle::{KeyState, Life, Transition};
@@ -38,6 +39,7 @@ impl Comparison<'_> {
         }
         let is_replayed = theirs.base.as_ref().is_some_and(|it| it.is_replayed);
         let base = match self.base.for_item(is_replayed) {
+            BaseOf::UnawareHome(_) => Some(&ours),
             BaseOf::Home => Some(own_base.map_or(&ours, |it| &it.facts)),
             BaseOf::RestoredHome => Some(own_base.map_or(&ours, |base| {
                 base.restored.as_deref().unwrap_or(&base.facts)

@@ -1,8 +1,9 @@
 //! The differences in a range of rules.
 
-use super::{BaseOf, Comparison};
+use super::Comparison;
+use super::base::BaseOf;
 use crate::access::{Access, RulesChange};
-use crate::keys::name_after_release;
+use crate::keys::{Key, name_after_release};
 use crate::merge::{Difference, Effect, merge_rule, replaces};
 use crate::names::KeyName;
 use crate::regions::RuleRange;
@@ -37,6 +38,7 @@ impl Comparison<'_> {
         let difference = |rule: &Rule| {
             let (base, here, there) = holders(rule);
             let is_edit = (base, here, there) == (Some(false), true, false)
+                && !self.names_new_key(rule)
                 && removed_by_both.iter().any(|it| replaces(rule, it));
             let is_same = here == there || issuer(rule).is_some_and(|it| in_both.contains(it));
             if is_same || (base == Some(there) && !is_edit) {
@@ -88,6 +90,9 @@ impl Comparison<'_> {
             BaseOf::Home => Some(own.map_or(here, |base| base.had_it)),
             BaseOf::RestoredHome => {
                 Some(own.map_or(here, |base| base.restored.unwrap_or(base.had_it)))
+            }
+            BaseOf::UnawareHome(restore) => {
+                (self.state.access.changed(rule.scope.keyring()) <= restore).then_some(here)
             }
             BaseOf::ReturningSite | BaseOf::RestoredSite => Some(theirs.had_it),
             BaseOf::Nobody | BaseOf::Outdated => None,
@@ -148,6 +153,12 @@ impl Comparison<'_> {
         let outdated: Vec<_> = taken.iter().map(left_out).collect();
         checked.retain(|it| !outdated.contains(it));
         checked
+    }
+
+    /// The returning site cannot have taken away a right on a key that home has made in the split.
+    fn names_new_key(&self, rule: &Rule) -> bool {
+        let is_new = |key: &Key| self.since.0 > 0 && key.info.created_at > self.since;
+        matches!(&rule.scope, Scope::Key(name) if self.state.keys.get(name).is_some_and(is_new))
     }
 
     fn names_alias(&self, rule: &Rule) -> bool {
