@@ -66,7 +66,7 @@ class Repositories(Watching):
             with job(cli, "told", f"--to repository --take-over={incarnation}") as process:
                 process.says("keys:")
                 # As a cluster would that was restored from this one.
-                (self.folder / "repository" / f"{before[0].name[:12]}-owner-000000003-000000009-{'1' * 32}.owner").touch()
+                (self.folder / "repository" / f"{self.files()[0].name[:12]}-owner-000000003-000000009-{'1' * 32}.owner").touch()
                 self.assert_warns(cli, "has taken this repository over")
             cli("backup take --to repository --take-over")
             self.assertEqual(len(self.files("*.owner")), 4)
