@@ -245,6 +245,10 @@ test-simulation: tested-programs
 	@$(STEP) old-uses-seed $(PROGRAMS)/simulate --profile pair --seed 114001044 --minutes 0.6
 	@# A second node of the returning site sent its states again, after the first had dropped their base.
 	@$(STEP) second-pass-seed $(PROGRAMS)/simulate --profile pair --seed 116003014 --minutes 0.6
+	@# A restored home took a region's later copy for outdated. The next seeds have a lagging standby, and a lost switchover.
+	@$(STEP) lost-merge-seed $(PROGRAMS)/simulate --profile pair --seed 120001009 --minutes 0.6
+	@$(STEP) lag-seed $(PROGRAMS)/simulate --profile pair --seed 120001014 --minutes 0.6
+	@$(STEP) lost-switchover-seed $(PROGRAMS)/simulate --profile pair --seed 120001023 --minutes 0.6
 	@# A node that lagged sent no tombstone with a write, which then did not find its key.
 	@$(STEP) tombstone-seed $(PROGRAMS)/simulate --profile everything --seed 103001005 --minutes 3
 	@$(STEP) partitions $(PROGRAMS)/simulate --profile partitions --seeds $(if $(IS_SLOW_TOO),100,8) --from 1 --minutes 1.5
