@@ -249,6 +249,8 @@ test-simulation: tested-programs
 	@$(STEP) lost-merge-seed $(PROGRAMS)/simulate --profile pair --seed 120001009 --minutes 0.6
 	@$(STEP) lag-seed $(PROGRAMS)/simulate --profile pair --seed 120001014 --minutes 0.6
 	@$(STEP) lost-switchover-seed $(PROGRAMS)/simulate --profile pair --seed 120001023 --minutes 0.6
+	@# A denial follows its key when home has made the key's name an alias.
+	@$(STEP) alias-seed $(PROGRAMS)/simulate --profile pair --seed 121001126 --minutes 0.6
 	@# A node that lagged sent no tombstone with a write, which then did not find its key.
 	@$(STEP) tombstone-seed $(PROGRAMS)/simulate --profile everything --seed 103001005 --minutes 3
 	@$(STEP) partitions $(PROGRAMS)/simulate --profile partitions --seeds $(if $(IS_SLOW_TOO),100,8) --from 1 --minutes 1.5

@@ -294,7 +294,13 @@ impl Merge<'_> {
 
     /// The restricting rules of each name that a key has lost, for its new name.
     pub(super) fn inherited_rules(&self) -> Vec<Subject> {
-        let losers = (0..self.record.keys.len()).filter(|it| self.has_lost_name(*it));
+        // The newer site may also have released the name of a key that both have, and have made it an alias.
+        let is_alias_now = |key: usize| {
+            let name = self.old_site().name(key);
+            name.is_some_and(|name| self.names_alias(name))
+        };
+        let all = 0..self.record.keys.len();
+        let losers = all.filter(|key| self.has_lost_name(*key) || is_alias_now(*key));
         let losers = losers.filter(|key| !self.old_site().has_destroyed(&Subject::Key(*key)));
         let names = losers.filter_map(|it| self.old_site().name(it).zip(self.merged.name(it)));
         let inherit = |(lost, given): (&str, &str), subject: &Subject| {
