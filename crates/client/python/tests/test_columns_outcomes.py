@@ -140,6 +140,27 @@ class Writes(OutcomeCase):
                 self.assertRaisesRegex(ColumnError, "row 1 is a .* would change", self.move, User)
                 self.assertEqual(self.sql("SELECT count(old), count(email) FROM users"), [(1, 0)])
 
+    def test_a_migration_keeps_each_digit(self) -> None:
+        User = self.replacing("JSON", "'[1.10, 1e2, 123456789012345678901]'", list)
+        self.assertEqual(self.move(User), 1)
+        finer = [("JSON", "'[12345678901234567.89]'", list), ("TEXT", "'2030-01-02 03:04:05.123456789'", datetime)]
+        for sql_type, plain, kind in finer:
+            User = self.replacing(sql_type, plain, kind)
+            self.assertRaisesRegex(ColumnError, "stays in the plain column", self.move, User)
+            self.assertEqual(self.sql("SELECT count(old), count(email) FROM users"), [(1, 0)])
+
+    def test_a_move_to_another_primary_key_keeps_each_digit(self) -> None:
+        User = self.replacing("JSON", "'[12345678901234567.89]'", list)
+        with self.world.session() as session:
+            session.get_one(User, 1).id = 2
+            self.assertRaisesRegex(ColumnError, "stays in the plain column", session.flush)
+
+    def test_a_bulk_insert_clears_the_default_of_a_plain_column(self) -> None:
+        User = self.replacing("TEXT DEFAULT 'none'", "NULL", str)
+        with self.world.session() as session, session.begin():
+            session.execute(insert(User), [{"id": 2, "email": "ann"}])
+        self.assertEqual(self.emails(User), [None, "ann"])
+
     def test_a_migration_notices_that_nothing_is_written(self) -> None:
         User = self.replacing("TEXT", "'ann'", str)
         self.ignore_updates("users")
@@ -308,7 +329,7 @@ class Versions(OutcomeCase):
     def test_a_new_value_is_compared_with_plain_rows(self) -> None:
         User = self.model(unique=True, name="sealed", replaces="email")
         self.sql("INSERT INTO users (id, email) VALUES (1, 'ann')")
-        self.assertRaisesRegex(IntegrityError, "rows 2 and 1", self.store, User(id=2, email="ann"))
+        self.assertRaisesRegex(IntegrityError, "rows 1 and 2", self.store, User(id=2, email="ann"))
         self.store(User(id=2, email="bob"))
 
 

@@ -9,7 +9,7 @@ from sqlalchemy import Update, insert, inspect
 from sqlalchemy.orm import InstanceState, Mapper, ORMExecuteState, Session, bulk_persistence
 from sqlalchemy.sql import visitors
 
-from conclave.sqlalchemy import _added, _inserts, _other_classes, _scopes
+from conclave.sqlalchemy import _added, _inserts, _other_classes, _pickling, _scopes
 from conclave.sqlalchemy._field import ColumnError, Field, Row
 from conclave.sqlalchemy._model import Model
 from conclave.sqlalchemy._rules import BINDS, FIELDS, changes_by_itself
@@ -20,7 +20,8 @@ from conclave.sqlalchemy._types import Encrypted, bypassed
 def check_parameters(state: ORMExecuteState, statement: Any) -> list[Field]:
     """Checks the columns that the parameters of an INSERT or UPDATE set. Returns as `check_statement` does."""
     given = state.parameters or ()
-    keys = given if isinstance(given, Mapping) else _set_by(state.bind_mapper, given)
+    is_bulk = state.execution_options.get("dml_strategy", "auto") in ("auto", "bulk")
+    keys = given if isinstance(given, Mapping) else _set_by(state.bind_mapper if is_bulk else None, given)
     columns = state.bind_mapper.columns if state.bind_mapper else _columns(state, statement, keys)
     if state.bind_mapper and isinstance(statement, Update):
         _check_other_class(partial(_source, state, statement), state.bind_mapper, keys)
@@ -43,8 +44,10 @@ def check_statement(state: ORMExecuteState, statement: Any) -> list[Field]:
     for clause in visitors.iterate(getattr(statement, "_post_values_clause", None)):
         # ON CONFLICT DO UPDATE
         if values := dict(getattr(clause, "update_values_to_set", ())):
-            scoped += _check(columns, values, updates=True)
-            updated += values
+            # An upsert applies no `onupdate`, but the database still computes its columns.
+            computed = [it for it in statement.table.columns if getattr(it, "server_onupdate", None) is not None]
+            scoped += _check(columns, [*values, *computed], updates=True)
+            updated += [*values, *computed]
     if mapper:
         _check_other_class(partial(_source, state, statement), mapper, updated)
     return scoped
@@ -97,6 +100,7 @@ def guard_session_methods() -> None:
                 scoped += [(field, state.dict) for field in _check_rows(self, state.mapper, [row])]
             else:
                 _added.refuse(fields_of(state.mapper), state.dict)
+                _pickling.check_is_whole(fields_of(state.mapper), state)
         with _checking(self, scoped):
             save_objects(self, objects, return_defaults, update_changed_only, preserve_order)
 
@@ -142,7 +146,8 @@ def _check_other_class(source: Callable[[], Source], mapper: Mapper[Any], keys: 
 
 
 def _check_rows(session: Session, mapper: Mapper[Any], rows: Iterable[Row]) -> list[Field]:
-    keys = _set_by(mapper, rows)
+    keys: list[Any] = [*_set_by(mapper, rows)]
+    keys += filter(changes_by_itself, mapper.columns if keys else ())
     _check_other_class(lambda: Source.of(session.connection({"mapper": mapper})), mapper, keys)
     return _check(mapper.columns, keys, updates=True)
 

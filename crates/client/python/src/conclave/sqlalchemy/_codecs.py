@@ -1,6 +1,7 @@
 """The types that an encrypted column can hold, and their bytes (docs/internals/format/column.md)."""
 
 import json
+import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import date, datetime, timezone
@@ -78,6 +79,13 @@ def _iso(value: date) -> bytes:
     return value.isoformat().encode()
 
 
+def _time(text: str) -> datetime:
+    """`fromisoformat` cuts what is finer than microseconds."""
+    if re.search(r"[.,]\d{6}0*[1-9]", text):
+        raise ValueError
+    return datetime.fromisoformat(text)
+
+
 def _json(value: object) -> bytes:
     return json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode()
 
@@ -136,7 +144,7 @@ _CODECS: dict[type, Codec] = {
         lambda text: datetime.fromisoformat(text.decode()),
         lambda time: _iso(time if time.utcoffset() is None else time.astimezone(timezone.utc)),
         types.DateTime,
-        _parsed(datetime.fromisoformat),
+        _parsed(_time),
     ),
     UUID: Codec(_of(UUID), _text, lambda text: UUID(text.decode()), _text, types.Uuid, _parsed(UUID)),
     dict: _json_of(dict),

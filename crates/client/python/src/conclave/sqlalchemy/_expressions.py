@@ -1,13 +1,14 @@
 """Walks through SQL expressions. An encrypted column may stand only in a search, or before IS NULL."""
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from sqlalchemy import (
     BinaryExpression,
     BindParameter,
     BooleanClauseList,
+    ClauseElement,
     ColumnClause,
     CompoundSelect,
     Delete,
@@ -95,6 +96,7 @@ class Walk:
     def _of_statement(self, statement: Any, children: list[Any]) -> list[Any]:
         if isinstance(statement, Insert | Update):
             self.writes.append(statement)
+            children += _expressions_in_rows(statement)
         if isinstance(statement, Insert) and statement.select is not None:
             _refuse(statement.select.selected_columns)
         _check_order(statement)
@@ -118,6 +120,13 @@ def conjuncts(condition: Any) -> list[Any]:
     if isinstance(condition, BooleanClauseList) and condition.operator is operators.and_:
         return [part for clause in condition.clauses for part in conjuncts(clause)]
     return [condition]
+
+
+def _expressions_in_rows(statement: Any) -> list[Any]:
+    """SQLAlchemy does not count those of `values([…])` among the children of a statement."""
+    rows = (row.values() if isinstance(row, Mapping) else row for rows in statement._multi_values for row in rows)
+    values = (it.__clause_element__() if hasattr(it, "__clause_element__") else it for row in rows for it in row)
+    return [value for value in values if isinstance(value, ClauseElement)]
 
 
 def _search_in(operand: Any) -> Search | None:

@@ -22,11 +22,13 @@ _scoped: WeakKeyDictionary[Session, dict[tuple[Source, Field], set[State]]] = We
 
 def before_insert(model: Model, _: Mapper[Any], connection: Connection, state: State) -> None:
     assert state.session
-    _pickling.check_is_whole(model, state)
+    _pickling.check_is_whole(model.fields, state)
     # If the flush deletes a row with the same primary key, the ORM makes an UPDATE, which must clear the old values.
     values = {field: state.dict.get(field.attribute) for field in model.fields}
-    foreseen = _writes.foresee(model, state.dict)
-    _hold(state, Write(state.session, model, Source.of(connection), values, foreseen=foreseen))
+    unset = [name for name in model.bound if state.dict.get(name) is None]
+    write = Write(state.session, model, Source.of(connection), values, foreseen=_writes.foresee(model, state.dict))
+    write.defaulted = [name for name in unset if state.dict.get(name) is not None]
+    _hold(state, write)
     _added.clear(model.fields, state.dict)
 
 
@@ -91,6 +93,9 @@ def after_rollback(session: Session, _: object) -> None:
     _scoped.pop(session, None)
     for state, write in _flushes.pop(session, {}).items():
         _restore(state, write)
+        # A default may have collided, so the next flush computes it again.
+        for name in write.defaulted:
+            state.dict.pop(name, None)
 
 
 def after_flush(session: Session, context: object) -> None:

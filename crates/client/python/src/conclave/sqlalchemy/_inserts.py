@@ -9,6 +9,7 @@ from sqlalchemy.engine.result import null_result
 from sqlalchemy.orm import Mapper, ORMExecuteState
 
 from conclave.sqlalchemy import _added, _selects, _writes
+from conclave.sqlalchemy._field import ColumnError
 from conclave.sqlalchemy._model import Identity, Model, among, parts
 from conclave.sqlalchemy._source import Source
 from conclave.sqlalchemy._writes import Write
@@ -53,8 +54,9 @@ def execute(state: ORMExecuteState) -> Result[Any]:
         for write, identity in zip(writes, _insert(state, model, rows, writes), strict=True):
             write.identity = identity
         _writes.finish(session, [write for write in writes if any(it is not None for it in write.values.values())])
+        result = _returning(state, model, source, writes) if statement._returning else null_result()
         source.commit()
-    return _returning(state, model, source, writes) if statement._returning else null_result()
+    return result
 
 
 def _rows(state: ORMExecuteState) -> Sequence[Mapping[str, Any]]:
@@ -86,6 +88,11 @@ def _returning(state: ORMExecuteState, model: Model, source: Source, writes: lis
     for part in parts([write.identity for write in writes]):
         frozen, _ = _selects.freeze(state.session.execute(query.where(among(key, part)), execution_options=options))
         found |= {tuple(row[-len(key) :]): row for row in frozen()}
+    if any(write.identity not in found for write in writes):
+        raise ColumnError(
+            f"a query stands in for RETURNING on {model.fields[0].table}, and a filter of the session or a policy "
+            "hides a new row from it: insert this row by `Session.add`, or without `returning`"
+        )
     result = frozen.with_new_rows([found[write.identity] for write in writes])()
     return result.columns(*range(len(result.keys()) - len(key)))
 

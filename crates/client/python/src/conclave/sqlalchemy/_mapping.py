@@ -13,6 +13,7 @@ from conclave.sqlalchemy import (
     _added,
     _bulk,
     _codecs,
+    _declarations,
     _flushing,
     _loading,
     _other_classes,
@@ -89,13 +90,14 @@ def encrypted(
 @event.listens_for(Mapper, "instrument_class")
 def _note_declarations(mapper: Mapper[Any], mapped: type) -> None:
     """The mapper is about to replace the attributes of the class."""
-    _declared[mapper] = list(_rules.declarations(mapped))
+    _declared[mapper] = list(_declarations.in_values(mapped))
 
 
 @event.listens_for(Mapper, "after_mapper_constructed")
-def _add_fields(mapper: Mapper[Any], _: type) -> None:
-    for name in _declared.pop(mapper, ()):
-        _rules.check_is_taken(mapper, name)
+def _add_fields(mapper: Mapper[Any], mapped: type) -> None:
+    annotated = [name for name in _declarations.in_annotations(mapped) if name in mapper.columns]
+    for name in [*_declared.pop(mapper, ()), *annotated]:
+        _declarations.check_is_taken(mapper, name)
     for attribute, column in list(mapper.columns.items()):
         if not isinstance(column.type, Encrypted) or not isinstance(column, Column):
             continue
@@ -150,7 +152,9 @@ def _listen(mapper: Mapper[Any], mapped: type) -> None:
         return
     for field in model.fields:
         _rules.check_field(mapper, field)
-        event.listen(getattr(mapped, field.attribute), "set", partial(_check_value, field))
+        attribute = getattr(mapped, field.attribute)
+        event.listen(attribute, "set", partial(_check_value, field))
+        event.listen(attribute, "init_scalar", partial(_pickling.check_has_value, field), raw=True)
     for name in ("load", "refresh"):
         event.listen(mapper, name, partial(_loading.loaded, model), raw=True)
     event.listen(mapper, "before_insert", partial(_flushing.before_insert, model), raw=True)
@@ -158,8 +162,7 @@ def _listen(mapper: Mapper[Any], mapped: type) -> None:
     event.listen(mapper, "after_insert", _flushing.after_write, raw=True, insert=True)
     event.listen(mapper, "after_update", partial(_flushing.after_update, model), raw=True, insert=True)
     event.listen(mapper, "pickle", partial(_pickling.expire, model), raw=True)
-    getstate = _pickling.without_plaintext(model, getattr(mapped, "__getstate__", vars))
-    mapped.__getstate__ = getstate  # type: ignore[assignment]
+    _pickling.guard_class(model, mapped)
 
 
 def _check_value(field: Field, _target: object, value: object, *_: object) -> None:
@@ -169,6 +172,7 @@ def _check_value(field: Field, _target: object, value: object, *_: object) -> No
 
 
 _bulk.guard_session_methods()
+_pickling.guard_merge()
 event.listen(Table, "after_create", _record.after_create)
 event.listen(Mapper, "before_update", _other_classes.before_update, raw=True)
 event.listen(Mapper, "after_update", _other_classes.after_update, raw=True)

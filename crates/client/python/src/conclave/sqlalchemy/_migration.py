@@ -132,9 +132,7 @@ class _Table:
     def page(self, after: Identity | None, rows: int) -> dict[Identity, Row]:
         with self._session.begin():
             statement = self._model.select().where(self._after(after)).order_by(*self._key).limit(rows)
-            page = self._model.rows(self._source(), statement)
-            _plain.check(self._source(), self._field, page)
-            return page
+            return self._model.rows(self._source(), statement)
 
     def rewrite(self, after: Identity | None, page: dict[Identity, Row]) -> Changes:
         """Calls the cluster without locks. Only rows that somebody has changed meanwhile are done again under locks."""
@@ -148,6 +146,7 @@ class _Table:
                 source, identity = self._source(), self._model.identity
                 source.begin()
                 now = self._model.rows(source, same_range.order_by(*self._key), lock=True)
+                _plain.check(source, self._field, now)
                 same = {key for key, row in now.items() if key in page and has(row, page[key])}
                 changes = [(row, new) for row, new in changes if identity(row) in same]
                 changes += self._changes(row for key, row in now.items() if key not in same)

@@ -1,5 +1,6 @@
 """Finds values of a plain column that its SQL type shows or compares otherwise than an encrypted column would."""
 
+import json
 import re
 from collections.abc import Mapping
 from decimal import Decimal
@@ -22,6 +23,27 @@ def check(source: Source, field: Field, rows: Mapping[Identity, Row]) -> None:
         _check_padding(source, field, field.plain, rows)
     if field.plain and field.declared.kind is Decimal and source.connection.dialect.name == "sqlite":
         _check_scale(source, field, field.plain, rows)
+    check_json(source, field, rows)
+
+
+def check_json(source: Source, field: Field, rows: Mapping[Identity, Row]) -> None:
+    """Drivers read JSON's numbers as floats, which may have fewer digits than the database."""
+    if not field.plain or field.declared.kind not in (dict, list):
+        return
+    model = Model.of(field)
+    query = model.select().with_only_columns(*model.mapper.primary_key, cast(model.column(field.plain), Text))
+    for part in parts([key for key, row in rows.items() if field.codec.accepts(row[field.plain])]):
+        for found in source.execute(query.where(among(model.mapper.primary_key, part))):
+            row, stored = rows[tuple(found[:-1])], found[-1]
+            if stored and _exact(stored) != _exact(field.encode(row[field.plain])):
+                raise ColumnError(
+                    f"{Cell(field, row, '')} has a number with more digits than a float holds, so it stays in the "
+                    "plain column: make this number a string, or round it"
+                )
+
+
+def _exact(document: str | bytes) -> object:
+    return json.loads(document, parse_float=Decimal)
 
 
 def _check_padding(source: Source, field: Field, plain: str, rows: Mapping[Identity, Row]) -> None:

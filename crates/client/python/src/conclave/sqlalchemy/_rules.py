@@ -1,17 +1,15 @@
 """Refuses models in which the database or the ORM would work on a ciphertext, or change a binding unseen."""
 
-from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any
 from weakref import WeakSet
 
-from sqlalchemy import CheckConstraint, Column, Index, Table
+from sqlalchemy import CheckConstraint, Column, ForeignKey, Index, Table
 from sqlalchemy.exc import NoReferenceError
-from sqlalchemy.orm import MappedColumn, Mapper
+from sqlalchemy.orm import Mapper
 
 from conclave.sqlalchemy import _expressions, _text
 from conclave.sqlalchemy._field import ColumnError, Field
-from conclave.sqlalchemy._types import Encrypted
 
 BINDS = "conclave.binds"
 """In the `info` of a column that encrypted values are bound to: its attribute's name, and one of these fields."""
@@ -21,30 +19,6 @@ PEOPLE = "conclave.people"
 
 FIELDS: dict[str, WeakSet[Field]] = {}
 """By the name of their table."""
-
-
-def declarations(mapped: type) -> Iterator[str]:
-    """The attributes that a class declares with `encrypted`, also inside a field of Pydantic or of a dataclass."""
-    attributes = {name: value for base in reversed(mapped.__mro__) for name, value in vars(base).items()}
-    candidates = list(attributes.items())
-    for kind in ("__pydantic_fields__", "__dataclass_fields__"):
-        for name, described in attributes.get(kind, {}).items():
-            metadata = described.metadata
-            holders = [described, *(metadata.values() if hasattr(metadata, "values") else metadata)]
-            candidates += [(name, it) for holder in holders for it in (holder, *_held_by(holder))]
-    for name, value in candidates:
-        column = value.column if type(value) is MappedColumn else value
-        if type(column) is Column and isinstance(column.type, Encrypted):
-            yield name
-
-
-def check_is_taken(mapper: Mapper[Any], name: str) -> None:
-    if name not in mapper.columns or not isinstance(mapper.columns[name].type, Encrypted):
-        raise ColumnError(
-            f"{mapper.class_.__name__}.{name} is declared with encrypted(), but its mapper has not taken that, and "
-            "would store it in clear. In SQLModel and in a Table, give `encrypted(…).column` as the column, as in "
-            "`Field(sa_column=encrypted(…).column)`"
-        )
 
 
 def check_mapper(mapper: Mapper[Any]) -> None:
@@ -76,7 +50,7 @@ def check_field(mapper: Mapper[Any], field: Field) -> None:
     for name in field.bound:
         for key in mapper.columns[name].foreign_keys:
             actions = {(key.onupdate or "").upper(), (key.ondelete or "").upper().replace("CASCADE", "")}
-            if actions & {"CASCADE", "SET NULL", "SET DEFAULT"} and key.column.table not in mapper.tables:
+            if actions & {"CASCADE", "SET NULL", "SET DEFAULT"} and not _joins_parent(mapper, key):
                 raise ColumnError(
                     f"{field} is bound to `{name}`, which the database could change unseen: remove the foreign key's "
                     "ON UPDATE or ON DELETE SET, and let a relationship with passive_updates=False make the change"
@@ -126,8 +100,10 @@ def _keep_apart(column: Column[Any]) -> None:
                 _keep_apart(key.column)
 
 
-def _held_by(holder: object) -> list[object]:
-    return [getattr(holder, name, None) for name in ("default", "sa_column", "sa_type")]
+def _joins_parent(mapper: Mapper[Any], key: ForeignKey) -> bool:
+    """With joined inheritance, such a key leads to another part of the same row."""
+    own, target = key.parent, key.column
+    return own.primary_key and target.table is not own.table and target.table in mapper.tables
 
 
 def _check(user: object, expression: Any, field: Field | None = None) -> None:

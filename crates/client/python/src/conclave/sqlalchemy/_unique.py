@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 from weakref import WeakKeyDictionary
 
-from sqlalchemy import Index, UniqueConstraint, text
+from sqlalchemy import ColumnElement, Index, Select, UniqueConstraint, func, text
 from sqlalchemy.exc import IntegrityError
 from sqlalchemy.orm import Session, SessionTransaction
 
@@ -84,26 +84,45 @@ def _check_rule(
     expressions: Iterable[Any] = rule.expressions if isinstance(rule, Index) else rule.columns
     others = [part for part in expressions if not (hasattr(part, "shares_lineage") and part.shares_lineage(index))]
     scope = [*map(model.column, field.tenant), *others]
-    statement = model.select().with_only_columns(*model.mapper.primary_key, *scope)
-    if (partial := rule.dialect_kwargs.get(f"{source.connection.dialect.name}_where")) is not None:
-        statement = statement.where(text(f"({partial})") if isinstance(partial, str) else partial)
+    keys = model.select().with_only_columns(*model.mapper.primary_key)
+    dialect = source.connection.dialect.name
+    if (partial := rule.dialect_kwargs.get(f"{dialect}_where")) is not None:
+        keys = keys.where(text(f"({partial})") if isinstance(partial, str) else partial)
+    nulls_collide = rule.dialect_kwargs.get(f"{dialect}_nulls_not_distinct")
 
-    assert field.codec.canonical
-    value_of = {entry: field.codec.canonical(lookup.value) for lookup in lookups for entry in lookup.entries()}
-    found = [
-        (value_of[row[-1]], row[:-1])
-        for part in parts(list(value_of))
-        for row in source.execute(statement.add_columns(index).where(index.in_(part)))
-    ]
-    if compare_plain:
+    for same in _repeated(source, field, keys, lookups, compare_plain):
+        has_it: ColumnElement[bool] = index.in_({entry for lookup in same for entry in lookup.entries()})
+        if compare_plain:
+            has_it |= plain_among(field, model.column(field.plain or ""), [same[0].value])
+        # Equal ranks are what the database takes for equal, by its types and collations.
+        ranked = keys.add_columns(func.dense_rank().over(order_by=scope), *scope).where(has_it)
+        holders: dict[int, Identity] = {}
+        for row in source.execute(ranked.order_by(*model.mapper.primary_key)):
+            identity, (rank, *within) = tuple(row[: len(model.key)]), row[len(model.key) :]
+            if (nulls_collide or None not in within) and (holder := holders.setdefault(rank, identity)) != identity:
+                rows_named = " and ".join(", ".join(map(str, it)) for it in (holder, identity))
+                raise Duplicate(f"{field} is unique, but the rows {rows_named} have the same value")
+
+
+def _repeated(
+    source: Source, field: Field, keys: Select[Any], lookups: Sequence[Lookup], compare_plain: bool
+) -> list[list[Lookup]]:
+    """The lookups of each value that several of the rows of `keys` have."""
+    model, canonical = Model.of(field), field.codec.canonical
+    assert canonical
+    index = model.column(field.index or "")
+    value_of: dict[bytes, bytes] = {}
+    groups: dict[bytes, list[Lookup]] = defaultdict(list)
+    for lookup in lookups:
+        groups[value := canonical(lookup.value)].append(lookup)
+        value_of |= dict.fromkeys(lookup.entries(), value)
+    holders: dict[bytes, set[Identity]] = defaultdict(set)
+    for part in parts(list(value_of)):
+        for row in source.execute(keys.add_columns(index).where(index.in_(part))):
+            holders[value_of[row[-1]]].add(tuple(row[:-1]))
+    for values in parts([lookup.value for lookup in lookups] if compare_plain else []):
         plain = model.column(field.plain or "")
-        for values in parts([lookup.value for lookup in lookups]):
-            rows = source.execute(statement.add_columns(plain).where(plain_among(field, plain, values)))
-            found += [(field.codec.canonical(row[-1]), row[:-1]) for row in rows if field.codec.accepts(row[-1])]
-
-    holders: dict[tuple[object, ...], Identity] = {}
-    for value, row in found:
-        identity, within = tuple(row[: len(model.key)]), row[len(model.key) :]
-        if None not in within and (holder := holders.setdefault((value, *within), identity)) != identity:
-            rows_named = " and ".join(", ".join(map(str, it)) for it in (holder, identity))
-            raise Duplicate(f"{field} is unique, but the rows {rows_named} have the same value")
+        for row in source.execute(keys.add_columns(plain).where(plain_among(field, plain, values))):
+            if field.codec.accepts(row[-1]):
+                holders[canonical(row[-1])].add(tuple(row[:-1]))
+    return [same for value, same in groups.items() if len(holders[value]) > 1]

@@ -17,6 +17,7 @@ from sqlalchemy import (
     Insert,
     LargeBinary,
     MetaData,
+    String,
     Table,
     TypeDecorator,
     Uuid,
@@ -28,7 +29,7 @@ from sqlalchemy.orm import Session
 
 from conclave._items import id_text
 from conclave.errors import KeyErased, NotFound
-from conclave.sqlalchemy import _binding, _cells, _record, _unique
+from conclave.sqlalchemy import _binding, _cells, _plain, _record, _unique
 from conclave.sqlalchemy._field import ERASED, Cell, ColumnError, Field, Row
 from conclave.sqlalchemy._format import ENTRY_BYTES, index_entry
 from conclave.sqlalchemy._index import Lookup
@@ -51,6 +52,8 @@ class Write:
     """The old row, if something that values are bound to may change."""
     foreseen: Row | None = None
     """What the values of a new row are bound to, if that is known before the INSERT."""
+    defaulted: Sequence[str] = ()
+    """The attributes whose defaults `foresee` has filled in."""
     is_update: bool = False
     is_late: bool = False
     """Whether the values were stored after the ORM's statement."""
@@ -124,7 +127,9 @@ def finish(session: Session, writes: Sequence[Write]) -> None:
     late = []
     for write, row in rows.items():
         bound = {name for target in write.values for name in (*target.own_bound, *write.form(target).own_bound)}
-        if write.stored and write.foreseen and has(row, {name: write.foreseen[name] for name in bound}):
+        # A bulk insert leaves NULL out, and a plain column then gets its DEFAULT.
+        is_clear = all(row[target.plain] is None for target in write.values if target.plain)
+        if write.stored and write.foreseen and is_clear and has(row, {name: write.foreseen[name] for name in bound}):
             write.model.check_stored(row, write.stored)
         else:
             write.is_late = True
@@ -208,20 +213,25 @@ def _read(writes: Sequence[Write]) -> dict[Write, Row]:
     groups: dict[tuple[Model, Source], list[Write]] = defaultdict(list)
     for write in writes:
         groups[write.model, write.source].append(write)
-    rows = {}
+    rows: dict[Write, Row] = {}
     for (model, source), group in groups.items():
         can_read = all(_binding.can_read(source, target) for target in model.fields)
         found = model.read(source, [write.identity for write in group]) if can_read else {}
-        for write in group:
-            if write.identity in found:
-                rows[write] = found[write.identity]
-            # An application may insert rows that it cannot read.
-            elif not write.stored:
-                raise ColumnError(
-                    f"the written row of {model.fields[0].table} cannot be read by the primary key {write.identity!r}: "
-                    "give the key in the form in which the database returns it, or let the application read the row"
-                )
+        rows |= {write: found[write.identity] for write in group if write.identity in found}
+        missing = [write for write in group if write.identity not in found]
+        # An application may insert rows that it cannot read. If it can, the database has changed their primary keys.
+        if missing and (not can_read or any(map(source.may_hide_rows, _tables(model)))):
+            missing = [write for write in missing if not write.stored]
+        for write in missing:
+            raise ColumnError(
+                f"the written row of {model.fields[0].table} cannot be read by the primary key {write.identity!r}: "
+                "give the key in the form in which the database returns it, or let the application read the row"
+            )
     return rows
+
+
+def _tables(model: Model) -> list[Table]:
+    return [table for table in model.mapper.tables if isinstance(table, Table)]
 
 
 def _move(session: Session, rows: Mapping[Write, Row]) -> None:
@@ -238,6 +248,7 @@ def _move(session: Session, rows: Mapping[Write, Row]) -> None:
     for (write, cell), value in zip(moved, _cells.decrypt(session, [cell for _, cell in moved]), strict=True):
         if value is ERASED:
             raise KeyErased(f"{cell} is erased, so it cannot move with its row: give it a new value", "KEY_STATE")
+        _plain.check_json(write.source, cell.field, {write.identity: cell.row})
         write.values[cell.field] = value
         if value is not None and cell.field not in write.forms:
             records = _record.read(write.source, cell.field)
@@ -299,6 +310,8 @@ def _is_kept(column: Column[Any], value: object) -> bool:
         kind = kind.impl_instance
     if isinstance(kind, CHAR | NCHAR | Enum) or (isinstance(kind, Uuid) and not kind.as_uuid) or not id_text(value):
         return False
+    if isinstance(kind, String) and isinstance(value, str) and kind.length and len(value) > kind.length:
+        return False  # PostgreSQL cuts the spaces at its end.
     try:
         return type(value) is kind.python_type
     except NotImplementedError:
