@@ -1,8 +1,9 @@
 """Batches with a key, a context and AAD for each item, and the values that a database gives an application."""
 
 import hashlib
+from collections.abc import Iterator
 from io import BytesIO
-from typing import Any
+from typing import Any, cast
 from uuid import UUID
 
 from cluster import PATIENCE_S, Case, ClusterCase
@@ -65,6 +66,16 @@ class Batches(ClusterCase):
                 self.assertEqual(len(good(self.admin.node(self.endpoints[0]).encrypt_many(rows))), len(rows))
             self.assertEqual(len(wire.uses), calls)
 
+    def test_a_generator_may_reuse_its_buffer_and_its_context(self) -> None:
+        def items() -> Iterator[Item]:
+            buffer, context = bytearray(3), {}
+            for name in ("ann", "bob"):
+                buffer[:], context["name"] = name.encode(), name
+                yield Item(buffer, KEY, context)
+
+        first = self.admin.encrypt_many(items())[0]
+        self.assertEqual(self.admin.decrypt_many([Item(cast(bytes, first), context={"name": "ann"})]), [b"ann"])
+
     def test_a_malformed_item_fails_alone(self) -> None:
         bad = Item(b"", "no key"), Item(b"", "0" * 32), Item(b"", KEY, {"x": "x" * 9_000}), Item(bytes(21 << 20), KEY)
         results = self.admin.encrypt_many(it for item in bad for it in (item, Item(b"good", KEY)))
@@ -90,6 +101,12 @@ class Batches(ClusterCase):
             good(self.admin.encrypt_many((Item(b"", it) for it in keys), create_keys=True))
         self.assertEqual(wire.uses, ["BatchEncrypt"])
         self.assertEqual([it.name for it in self.admin.list_keys("many/people/")], sorted(keys))
+
+    def test_an_erasure_reaches_the_key_that_a_merge_has_put_below_the_name(self) -> None:
+        name = self.admin.create_key(person_key("many/twins", "ann")).name
+        twin = self.admin.create_key(f"{name}/released/{'1' * 32}").name
+        self.assertEqual(self.admin.erase(name).state, "scheduled")
+        self.assertEqual(self.admin.get_key(twin).state, v1.KEY_STATE_DESTROY_SCHEDULED)
 
     def test_a_page_tells_erased_from_disabled_and_shows_the_other_rows(self) -> None:
         keys = [self.admin.create_key(f"many/{it}").name for it in ("erased", "disabled", "active")]

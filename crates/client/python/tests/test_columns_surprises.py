@@ -1,7 +1,9 @@
 """Code that SQLAlchemy accepts, and that could store a value in clear, lose it, or bind it to something else."""
 
 import copy
+import pickle
 from typing import Annotated, Any
+from unittest import mock
 
 import sqlmodel
 from sqlalchemy import (
@@ -62,6 +64,36 @@ class Annotations(OutcomeCase):
                 __tablename__ = "annotated"
                 id: int | None = sqlmodel.Field(default=None, primary_key=True)
                 email: field | None = None
+
+    def test_so_is_a_field_of_sqlmodel_that_a_subclass_repeats(self) -> None:
+        class Mixin(sqlmodel.SQLModel):
+            email: str = sqlmodel.Field(sa_column=encrypted("a/k").column)
+
+        self.addCleanup(lambda: sqlmodel.SQLModel.metadata.remove(sqlmodel.SQLModel.metadata.tables["repeated"]))
+        with self.assertRaisesRegex(ColumnError, "in clear"):
+
+            class Repeated(Mixin, table=True):
+                id: int | None = sqlmodel.Field(default=None, primary_key=True)
+                email: str
+
+    def test_no_added_attribute_replaces_one_of_the_model(self) -> None:
+        own = {"email": encrypted("a/k", search="a/i"), "email_index": mapped_column("position", Integer)}
+        self.assertRaisesRegex(ColumnError, "has already", self.declare, Mapped[str], **own)
+
+    def test_a_copy_of_sqlmodel_dumps_its_values(self) -> None:
+        class Cached(sqlmodel.SQLModel, table=True):
+            id: int | None = sqlmodel.Field(default=None, primary_key=True)
+            email: str = sqlmodel.Field(sa_column=encrypted(self.data).column)
+
+        table = sqlmodel.SQLModel.metadata.tables["cached"]
+        self.addCleanup(sqlmodel.SQLModel.metadata.remove, table)
+        table.create(self.world.engine)
+        self.store(Cached(id=1, email="ann"))
+        Cached.__qualname__ = "Cached"
+        with self.world.session() as session, mock.patch.dict(globals(), Cached=Cached):
+            restored = pickle.loads(pickle.dumps(session.get_one(Cached, 1)))
+        with self.world.session() as session:
+            self.assertEqual(session.merge(restored, load=False).model_dump()["email"], "ann")
 
 
 class Surprises(OutcomeCase):

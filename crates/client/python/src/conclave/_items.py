@@ -1,8 +1,8 @@
 """The items of batches, and the checks of values that come from an application."""
 
 import hashlib
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
 from datetime import date, datetime
 from typing import Any
 from uuid import UUID
@@ -41,6 +41,19 @@ class Item:
         own = self.__dict__
         own["data"], own["key"], own["context"] = data, key, context
         own["aad"], own["version"], own["all_versions"] = aad, version, all_versions
+
+
+def collect(items: Iterable[Item]) -> list[Item]:
+    """A generator may change its buffer or its context for the next item, so each is copied when it is yielded."""
+    return list(items if isinstance(items, list | tuple) else map(_copied, items))
+
+
+def _copied(item: Item) -> Item:
+    if not isinstance(item, Item):
+        return item  # The call names the wrong type.
+    data, aad = (bytes(it) if isinstance(it, bytearray | memoryview) else it for it in (item.data, item.aad))
+    context = dict(item.context) if isinstance(item.context, Mapping) else item.context
+    return replace(item, data=data, aad=aad, context=context)
 
 
 def person_key(prefix: str, id: str | int | UUID | bytes | date) -> str:

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from grpc import StatusCode
 
 from conclave import _uses, v1
-from conclave._items import Data, Item, Pairs, as_bytes, as_pairs
+from conclave._items import Data, Item, Pairs, as_bytes, as_pairs, collect
 from conclave._retry import Failure
 from conclave._stream import Reader, StreamSummary, Writer
 from conclave.errors import CallError
@@ -54,18 +54,18 @@ class _Encryption(_Base):
 
         With `create_keys`, missing keys are first created with the defaults. That needs the permission `create`.
         """
-        results = await self._many(_uses.CREATE_AND_ENCRYPT if create_keys else _uses.ENCRYPT, list(items))
+        results = await self._many(_uses.CREATE_AND_ENCRYPT if create_keys else _uses.ENCRYPT, collect(items))
         return [it if isinstance(it, CallError) else it.ciphertext for it in results]
 
     async def decrypt_many(self, items: Iterable[Item]) -> list[bytes | CallError]:
         """Decrypts any number of items, with one call for each 1,024. An item that fails has its error in its place."""
-        items = list(items)
+        items = collect(items)
         pairs = zip(items, await self._many(_uses.DECRYPT, items), strict=True)
         return [_explained(it, item.data) if isinstance(it, CallError) else it.plaintext for item, it in pairs]
 
     async def reencrypt_many(self, items: Iterable[Item]) -> list[bytes | CallError]:
         """Like `reencrypt`, with one call for each 1,024 items. An item's `key` is its destination, or empty."""
-        items = list(items)
+        items = collect(items)
         pairs = zip(items, await self._many(_uses.RE_ENCRYPT, items), strict=True)
         return [_explained(it, item.data) if isinstance(it, CallError) else it.ciphertext for item, it in pairs]
 

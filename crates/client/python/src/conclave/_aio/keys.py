@@ -1,5 +1,6 @@
 """The client's methods for the lifecycle of keys, and for their labels and aliases."""
 
+import re
 from collections.abc import AsyncIterator, Iterable
 from contextlib import suppress
 from datetime import timedelta, timezone
@@ -8,13 +9,14 @@ from grpc import StatusCode
 
 from conclave import v1
 from conclave._erasure import AWAITED, Erasure
-from conclave._items import Pairs, as_enum, as_pairs
-from conclave.errors import AlreadyExists, FailedPrecondition, NotFound
+from conclave._items import PERSON_DIGITS, Pairs, as_enum, as_pairs
+from conclave.errors import AlreadyExists, FailedPrecondition, NotFound, PermissionDenied
 
 from . import services
 from .base import _Base
 
 ERASED = (v1.KEY_STATE_DESTROY_SCHEDULED, v1.KEY_STATE_DESTROYED)
+_PERSON_KEY = re.compile(rf"(?!.*/released/).*/[0-9a-f]{{{PERSON_DIGITS}}}")
 
 
 class _Keys(_Base):
@@ -138,7 +140,8 @@ class _Keys(_Base):
         if a model of this process is moving an encrypted column to such keys, with `previous`.
 
         After a takeover or a restore, a site that has not returned may have a key that this one lacks. For a missing
-        key, the call then raises `FailedPrecondition` with `REGION_STATE`, also with `create`.
+        key, the call then raises `FailedPrecondition` with `REGION_STATE`, also with `create`. If both sites had made a
+        key for this person, the call erases both. The second has its own name and certificate: `NAME/released/ID`.
         """
         # For a key that is stopped or gone, home waits for the regions, as for a change. A region would not wait.
         home, request = services.KeyService(self._caller.without_regions()), v1.GetKeyRequest(name=name)
@@ -162,10 +165,20 @@ class _Keys(_Base):
                 key = await home.get_key(request)
                 if key.state not in ERASED:
                     raise
-        at = key.destruction.at.ToDatetime(timezone.utc)
-        if key.state == v1.KEY_STATE_DESTROY_SCHEDULED:
+        twins = [await self.erase(twin.name, after=after) for twin in await self._twins(home, key.name)]
+        at = max([key.destruction.at.ToDatetime(timezone.utc), *(twin.at for twin in twins if twin.at)])
+        if key.state == v1.KEY_STATE_DESTROY_SCHEDULED or any(twin.state == "scheduled" for twin in twins):
             return Erasure(key.name, "scheduled", at)
         return Erasure(key.name, "destroyed", at, await self.get_destruction_certificate(name))
+
+    async def _twins(self, home: services.KeyService, name: str) -> list[v1.Key]:
+        """If two sites have each made a key for one person, their merge has put the second one below the name."""
+        if not _PERSON_KEY.fullmatch(name):
+            return []
+        try:
+            return list((await home.list_keys(v1.ListKeysRequest(prefix=f"{name}/released/"))).keys)
+        except PermissionDenied:
+            return []  # The caller has rights on this one key only.
 
     # Aliases
 

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from conclave import _jwt, _uses, v1
-from conclave._items import Data, Item
+from conclave._items import Data, Item, collect
 from conclave._limits import KNOWN_KIDS_MAX, TOKEN_VERSIONS_MAX
 from conclave.errors import CallError, InvalidArgument
 
@@ -51,7 +51,7 @@ class _Signatures(_Base):
 
     async def mac_many(self, items: Iterable[Item]) -> list[v1.GenerateMacResponse | CallError]:
         """Like `mac`, with one call for each 1,024 items. An item that fails has its error in its place."""
-        return await self._many(_uses.MAC, list(items))
+        return await self._many(_uses.MAC, collect(items))
 
     async def verify_mac(self, key: str, message: Data, *, mac: Data, version: int = 0) -> None:
         """Raises `InvalidArgument`, with the reason `MAC_INVALID`, if the code does not match."""

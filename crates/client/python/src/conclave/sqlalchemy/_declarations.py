@@ -24,6 +24,12 @@ def in_values(mapped: type) -> Iterator[str]:
         yield from (name for name, field in attributes.get(kind, {}).items() if _field_has_it(field))
 
 
+def in_fields_of_bases(mapped: type) -> Iterator[str]:
+    """In Pydantic, an earlier base or a repeated annotation replaces such a field."""
+    for base in mapped.__mro__[1:]:
+        yield from (name for name, field in vars(base).get("__pydantic_fields__", {}).items() if _field_has_it(field))
+
+
 def in_annotations(mapped: type) -> Iterator[str]:
     """The attributes whose type has `encrypted` somewhere, as in `Annotated[str, encrypted(…)] | None`."""
     annotations = {

@@ -95,8 +95,8 @@ def _note_declarations(mapper: Mapper[Any], mapped: type) -> None:
 
 @event.listens_for(Mapper, "after_mapper_constructed")
 def _add_fields(mapper: Mapper[Any], mapped: type) -> None:
-    annotated = [name for name in _declarations.in_annotations(mapped) if name in mapper.columns]
-    for name in [*_declared.pop(mapper, ()), *annotated]:
+    others = [*_declarations.in_annotations(mapped), *_declarations.in_fields_of_bases(mapped)]
+    for name in [*_declared.pop(mapper, ()), *(name for name in others if name in mapper.columns)]:
         _declarations.check_is_taken(mapper, name)
     for attribute, column in list(mapper.columns.items()):
         if not isinstance(column.type, Encrypted) or not isinstance(column, Column):
@@ -137,6 +137,11 @@ def _field(mapper: Mapper[Any], attribute: str, column: Column[Any], declared: D
     for new in added:
         if any(new.name == it.name or new.key == it.key for it in table.columns):
             raise ColumnError(f"{field} adds the column `{new.name}` itself: give the model's column another `name`")
+        if mapper.has_property(new.key) and not mapper.concrete:
+            raise ColumnError(
+                f"{field} adds the attribute `{new.key}`, which {mapper.class_.__name__} has already: rename that "
+                "attribute, or the encrypted one and its column"
+            )
         table.append_column(new)
         mapper.add_property(new.key, _added.AddedProperty(new, deferred=True))
     _other_classes.register(field)

@@ -26,16 +26,18 @@ def guard_class(model: Model, mapped: Any) -> None:
 
     if not hasattr(mapped, "__copy__"):
         mapped.__copy__ = __copy__
+    for name in ("model_dump", "model_dump_json") if hasattr(mapped, "__pydantic_fields__") else ():
+        setattr(mapped, name, _with_values(getattr(mapped, name)))
 
 
 def guard_merge() -> None:
-    """If a merge makes a new row of a copy, that row lacks the same values. No event tells of this."""
+    """The result of a merge may lack the same values as the copy. No event tells of this."""
     merge = Session._merge
 
     @wraps(merge)
     def _merge(self: Session, state: InstanceState[Any], *more: Any, **options: Any) -> Any:
         merged = merge(self, state, *more, **options)
-        if LEFT_OUT in state.info and not inspect(merged).has_identity:
+        if LEFT_OUT in state.info:
             inspect(merged).info[LEFT_OUT] = state.info[LEFT_OUT]
         return merged
 
@@ -63,6 +65,20 @@ def check_has_value(field: Field, state: InstanceState[Any], *_: object) -> None
     """Listens to `init_scalar`. After `make_transient`, a copy cannot load its value, and would read `None`."""
     if field.attribute in state.info.get(LEFT_OUT, ()):
         raise ColumnError(f"this copy has left out {field}: set the attribute before you read it, or store a new row")
+
+
+def _with_values(dump: Callable[..., object]) -> Callable[..., object]:
+    """Pydantic dumps only loaded attributes. A copy must load the values that it has left out, or fail."""
+
+    @wraps(dump)
+    def loading(instance: object, *more: object, **options: object) -> object:
+        # `model_construct` makes an object without a state.
+        state = vars(instance).get("_sa_instance_state")
+        for name in state.info.get(LEFT_OUT, ()) if state else ():
+            getattr(instance, name)
+        return dump(instance, *more, **options)
+
+    return loading
 
 
 def _without_plaintext(model: Model, getstate: Callable[[Any], Any]) -> Callable[[Any], Any]:
