@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from schemata import Mutant
-from tree import output, prerequisite
+from tree import COPY, OTHER_TESTS, output, prerequisite
 
 # A mutant that never ends, or takes all memory, counts as killed.
 SLOWDOWN_MAX = 10
@@ -44,8 +44,9 @@ class Suite:
         }
         measured = [
             pool.submit(self.measure, program, line.removesuffix(": test"), test_seconds_max)
-            for program in programs
+            for program, folder in programs.items()
             for line in output(program, "--list", "--format=terse", pattern).splitlines()
+            if OTHER_TESTS.get(str(folder.relative_to(COPY)), "") in line
         ]
         self.tests = sorted(filter(None, (test.result() for test in measured)), key=lambda test: test.cpu_seconds)
 

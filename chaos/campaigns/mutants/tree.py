@@ -16,7 +16,9 @@ CHECKOUT = Path(__file__).resolve().parents[3]
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", CHECKOUT / "target")).resolve()
 WORK = TARGET / "mutants"
 COPY = WORK / "source"
-PACKAGES = ["crates/core", "crates/crypto"]
+PACKAGES = ["crates/core", "crates/crypto", "crates/backup"]
+# Packages without mutants, and a text in the names of their tests that count. Only nodes play a whole merge.
+OTHER_TESTS = {"crates/server": "regions::"}
 
 
 def output(*command: str | Path) -> str:
@@ -35,6 +37,7 @@ class Tree:
         self.mutants = [mutant for file, items in listed.items() for mutant in read_mutants(self.files[file].decode(), items)]
         for package in PACKAGES:
             self.files[f"{package}/src/lib.rs"] += SWITCH.encode()
+        for package in [*PACKAGES, *OTHER_TESTS]:
             self.files[f"{package}/Cargo.toml"] += test_targets(package).encode()
 
     def fingerprint(self, mutant: Mutant) -> str:
@@ -97,7 +100,9 @@ def mirror(files: dict[str, bytes], folder: Path) -> None:
 def test_targets(package: str) -> str:
     """Names a package's tests, so that a build can select them without `--package`, which changes the dependencies' features."""
     folder = CHECKOUT / package
-    named = {"lib": Path("src/lib.rs")} | {root.parent.name: root.relative_to(folder) for root in folder.glob("tests/**/main.rs")}
+    named = {root.parent.name: root.relative_to(folder) for root in folder.glob("tests/**/main.rs")}
+    if package in PACKAGES:
+        named["lib"] = Path("src/lib.rs")
     return "".join(f'\n[[test]]\nname = "mutated_{folder.name}_{name}"\npath = "{path}"\n' for name, path in named.items())
 
 

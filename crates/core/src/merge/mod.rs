@@ -11,6 +11,8 @@ mod key;
 mod life;
 mod rule;
 mod split;
+#[cfg(test)]
+mod tests;
 
 pub use base::KeyBase;
 pub(crate) use base::{BASE_ROW, Base, RuleBase};
