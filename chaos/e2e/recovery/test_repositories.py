@@ -1,6 +1,8 @@
 """A job trusts what it sees in its repository, and the cluster judges each repository until somebody gives it up."""
 
 import shutil
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from threading import Thread
 
 from harness import Process, run, until
 from programs import restore
@@ -8,6 +10,21 @@ from test_jobs import job
 from test_recovery import Watching, has_only_local_backups
 
 ERASING = "--to repository --encrypt --erase-after 1s"
+
+
+class StoreWithOldLists(BaseHTTPRequestHandler):
+    """Knows only the first version of ListObjects, which has no continuation token."""
+
+    def do_GET(self):
+        body = b"<ListBucketResult><IsTruncated>true</IsTruncated><NextMarker>kms/a</NextMarker></ListBucketResult>"
+        self.send_response(200)
+        self.send_header("Content-Length", str(len(body)))
+        self.send_header("Last-Modified", "Fri, 08 Jan 2027 09:00:00 GMT")
+        self.send_header("ETag", '"1"')
+        self.end_headers()
+        self.wfile.write(body if self.command == "GET" else b"")
+
+    do_HEAD = do_GET
 
 
 class Repositories(Watching):
@@ -70,6 +87,15 @@ class Repositories(Watching):
                 self.assert_warns(cli, "has taken this repository over")
             cli("backup take --to repository --take-over")
             self.assertEqual(len(self.files("*.owner")), 4)
+
+    def test_a_list_that_is_cut_off_is_not_taken_for_the_repository(self):
+        store = self.enterContext(ThreadingHTTPServer(("127.0.0.1", 0), StoreWithOldLists))
+        Thread(target=store.serve_forever).start()
+        self.addCleanup(store.shutdown)
+        endpoint = {"AWS_ENDPOINT": f"http://127.0.0.1:{store.server_port}", "AWS_ALLOW_HTTP": "true", "AWS_REGION": "us-east-1"}
+        with self.start() as cli:
+            done = cli.attempt("backup list s3://bucket/kms", **endpoint, AWS_ACCESS_KEY_ID="a", AWS_SECRET_ACCESS_KEY="b")
+            self.assertIn(b"list is cut off", done.stderr)
 
     def test_the_list_has_each_backup_with_its_shares_and_its_health(self):
         with self.start() as cli:

@@ -3,12 +3,13 @@
 
 import json
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import boto3
 from botocore.config import Config
-from harness import PROGRAMS, Process, free_port, listens, prerequisite, run
+from harness import PROGRAMS, Process, dev_cluster, free_port, listens, prerequisite, run
 
 USER, PASSWORD = "conclave", "for-tests-only"
 
@@ -80,6 +81,21 @@ class Minio(Contract, unittest.TestCase):
 
 
 class SeaweedFs(Contract, unittest.TestCase):
+    def test_delete_markers_hide_no_backup(self):
+        self.s3.create_bucket(Bucket="marked")
+        self.turn_on_versioning("marked")
+        keys = {"AWS_ACCESS_KEY_ID": USER, "AWS_SECRET_ACCESS_KEY": PASSWORD}
+        with TemporaryDirectory() as folder, dev_cluster(Path(folder)) as cli:
+            cli.variables |= keys | {"AWS_ENDPOINT": self.endpoint, "AWS_ALLOW_HTTP": "true", "AWS_REGION": "us-east-1"}
+            for _ in range(2):
+                cli("backup take --to s3://marked/kms")
+            first = self.s3.list_objects_v2(Bucket="marked")["Contents"][0]["Key"]
+            files = [{"Bucket": "marked", "Key": f"{first}-{number:020}.records"} for number in range(1100)]
+            with ThreadPoolExecutor(4) as pool:
+                list(pool.map(lambda file: self.s3.put_object(**file, Body=b"x") and self.s3.delete_object(**file), files))
+            listed = cli("backup list s3://marked/kms")["backups"]
+            self.assertEqual([backup["health"] for backup in listed], ["good", "good"])
+
     @classmethod
     def start(cls):
         tester = {"name": USER, "credentials": [{"accessKey": USER, "secretKey": PASSWORD}], "actions": ["Admin"]}

@@ -221,3 +221,32 @@ impl<'a> Erasure<'a> {
         parts.map(piece).chain(once(signed))
     }
 }
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use conclave_core::AuditSequence;
+
+    /// Takes the revision and the audit record of each destruction, and when its material was made. It was destroyed at once.
+    pub(crate) fn destroyed(all: &[(u64, u64, TimeMs)]) -> Destroyed {
+        let material = |&(revision, record, made_at)| DestroyedMaterial {
+            done: conclave_core::Destroyed {
+                record: AuditSequence(record),
+                revision: Revision(revision),
+            },
+            destroyed_at: made_at,
+            made_at,
+            is_imported: false,
+        };
+        Destroyed {
+            destructions: Destructions::default(),
+            all: all.iter().map(material).collect(),
+            time: TimeMs(u64::MAX),
+            records: u64::MAX,
+            index: Revision(u64::MAX),
+            skew_ms: 0,
+            manifest: String::new(),
+            succession: String::new(),
+        }
+    }
+}

@@ -162,6 +162,8 @@ impl Listing {
     pub(crate) fn is_stray(&self, name: &str) -> bool {
         let is_like_backup = name.contains(&self.tag)
             && name.contains(BACKUP)
+            // macOS keeps the attributes of a file under such a name.
+            && !name.starts_with("._")
             && ![RECORDS, EARLY].iter().any(|other| name.contains(other));
         name.starts_with(".nfs") || (is_like_backup && BackupName::parse(name, &self.tag).is_none())
     }

@@ -11,7 +11,7 @@ use crate::listing::{Listing, records_name};
 use crate::names::{
     BackupName, EARLY, OwnerName, PART, RECORDS, SEGMENT, SMALL_DRAFT, digest_suffix, is_part,
 };
-use crate::storage::{Location, Put, Site, Storage};
+use crate::storage::{File, Location, Put, Site, Storage};
 use crate::trust::Trust;
 use conclave_core::{ClusterId, PlaceId, sha256};
 use sha2::{Digest as _, Sha256};
@@ -98,7 +98,7 @@ impl Repository {
 
     pub fn list(&self, trust: &Trust) -> Result<Listing, BackupError> {
         let files = self.storage.list().map_err(self.failed())?;
-        Ok(Listing::new(trust, files))
+        self.whole(trust, files)
     }
 
     /// Like [`Self::list`], but `None` if the folder does not exist.
@@ -109,7 +109,30 @@ impl Repository {
             {
                 Ok(None)
             }
-            files => Ok(Some(Listing::new(trust, files.map_err(self.failed())?))),
+            files => self.whole(trust, files.map_err(self.failed())?).map(Some),
+        }
+    }
+
+    /// Some stores cut a list off, and do not say so. The marker comes after all backups, so a list that has it has them all.
+    fn whole(&self, trust: &Trust, files: Vec<File>) -> Result<Listing, BackupError> {
+        let listing = Listing::new(trust, files);
+        let marker = listing.marker();
+        if listing.has_marker() || self.storage.get(&marker, None).is_err() {
+            return Ok(listing);
+        }
+        let again = self
+            .storage
+            .list_again()
+            .map(|files| Listing::new(trust, files));
+        match again {
+            Ok(listing) if listing.has_marker() => Ok(listing),
+            again => Err(BackupError::at(&self.location)(format!(
+                "the store's list is cut off: it lacks {marker}, although this file exists. Remove old delete markers, or upgrade the \
+                 store{}",
+                again
+                    .err()
+                    .map_or_default(|why| format!(". The list of versions has failed, too: {why}"))
+            ))),
         }
     }
 

@@ -28,6 +28,11 @@ pub trait Storage: Send + Sync {
     /// Lists the current files, in any order. Fails with `NotFound` if the folder does not exist.
     fn list(&self) -> io::Result<Vec<File>>;
 
+    /// Like [`Self::list`], by another call if the store has one. For a list that has lacked a file.
+    fn list_again(&self) -> io::Result<Vec<File>> {
+        self.list()
+    }
+
     /// Lists the bytes that [`Self::list`] does not show, of the files whose names begin with `prefix`. Fails if the store's answer
     /// leaves open whether there are any.
     fn list_hidden(&self, prefix: &str) -> io::Result<Vec<Hidden>>;

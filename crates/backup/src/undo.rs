@@ -4,7 +4,7 @@ use crate::Pieces;
 use crate::error::BackupError;
 use crate::names::numbers_in;
 use crate::source::Source;
-use conclave_core::{AuditOperation as Op, AuditOutcome, AuditRecord, Table};
+use conclave_core::{AuditOperation as Op, AuditOutcome, AuditRecord, Table, released_name};
 use prost::Message as _;
 use std::collections::BTreeMap;
 
@@ -33,7 +33,11 @@ pub(crate) fn find_mistake(
             let record = AuditRecord::decode(leaf.value.as_slice()).unwrap_or_default();
             end = record.sequence.saturating_add(1);
             let operation = ENDS.into_iter().find(|it| it.as_str() == record.operation);
-            let is_meant = record.key == key && record.outcome() == AuditOutcome::Allowed;
+            // The key may have released its name only after the mistake.
+            let is_named =
+                || record.key == key || released_name(&record.key, &record.key_id) == key;
+            let is_meant =
+                operation.is_some() && is_named() && record.outcome() == AuditOutcome::Allowed;
             if let Some(operation) = operation.filter(|_| is_meant && record.sequence >= first) {
                 ends.insert(record.sequence, (operation, record.key_id, record.version));
             }

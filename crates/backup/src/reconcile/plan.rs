@@ -245,6 +245,11 @@ impl Planner<'_> {
         if let Some(until) = lock.filter(|until| *until > self.goal.now.machine) {
             return self.plan.leave(held, Some(until));
         }
+        // If versioning is suspended, a rewrite takes the place of this version, and its id. The next look shows what is left.
+        let is_rewritten = |action: &Action| matches!(action, Action::Rewrite(file, _) if file.name() == backup.name);
+        if object.version() == Some("null") && self.plan.actions.iter().any(is_rewritten) {
+            return self.plan.leave(held, None);
+        }
         // A version may be the only good copy of a backup that somebody has overwritten.
         let current = self
             .seen
@@ -355,29 +360,4 @@ fn later(one: Option<TimeMs>, other: Option<TimeMs>) -> Option<TimeMs> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_that_no_single_history_could_have_are_not_trusted() {
-        let backups = [
-            ("a", 1, 10),
-            ("longer", 2, 70),
-            ("b", 3, 20),
-            ("twin", 4, 30),
-            ("other twin", 4, 31),
-            ("c", 5, 40),
-        ];
-        let all = backups.map(|(name, serial, records)| BackupName {
-            name,
-            serial,
-            records,
-            before: None,
-        });
-        assert_eq!(
-            other_histories(&all, None),
-            ["longer", "twin", "other twin"].into()
-        );
-        assert_eq!(other_histories(&all, Some(5)).len(), 5);
-    }
-}
+mod tests;

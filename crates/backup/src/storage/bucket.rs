@@ -248,6 +248,10 @@ impl Storage for Bucket {
         Ok(files.collect())
     }
 
+    fn list_again(&self) -> io::Result<Vec<File>> {
+        self.current_files()
+    }
+
     fn list_hidden(&self, prefix: &str) -> io::Result<Vec<Hidden>> {
         self.check_one_prefix()?;
         // An upload that is completed between the two lists is then in one of them.

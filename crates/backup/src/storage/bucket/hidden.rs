@@ -1,7 +1,7 @@
 //! The versions and the unfinished uploads of a bucket. `object_store` has no calls for them, but signs their addresses.
 
-use super::{Bucket, Connector, explained, wait};
-use crate::storage::{Hidden, Lock};
+use super::{Bucket, Connector, bare, explained, wait};
+use crate::storage::{File, Hidden, Lock};
 use conclave_core::TimeMs;
 use http::{Method, Response, StatusCode};
 use object_store::client::{HttpConnector as _, HttpRequestBody};
@@ -46,6 +46,11 @@ struct Version {
     #[serde(rename = "VersionId")]
     id: String,
     is_latest: bool,
+    // A delete marker lacks the first two.
+    #[serde(rename = "ETag")]
+    etag: Option<String>,
+    size: Option<u64>,
+    last_modified: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -65,10 +70,43 @@ struct Versioning {
 
 impl Bucket {
     pub(super) fn hidden_versions(&self, start: &str) -> io::Result<Vec<Hidden>> {
+        let Some(versions) = self.versions(start)? else {
+            return self.check_never_versioned().map(|()| Vec::new());
+        };
+        let hidden = versions
+            .into_iter()
+            .filter(|(_, version)| !version.is_latest);
+        Ok(hidden
+            .map(|(name, Version { id, .. })| Hidden::Version { name, id })
+            .collect())
+    }
+
+    /// `SeaweedFS` ends an ordinary list at a page that has only delete markers. Its list of versions is whole.
+    pub(super) fn current_files(&self) -> io::Result<Vec<File>> {
+        let versions = self.versions("")?;
+        let versions = versions.ok_or_else(|| io::Error::other("the store lists no versions"))?;
+        let current = versions
+            .into_iter()
+            .filter(|(_, version)| version.is_latest);
+        let file = |(name, version): (String, Version)| File {
+            name,
+            etag: bare(version.etag.as_deref()).to_owned(),
+            bytes: version.size.unwrap_or(0),
+            modified: version
+                .last_modified
+                .as_deref()
+                .and_then(date)
+                .unwrap_or_default(),
+        };
+        Ok(current.map(file).collect())
+    }
+
+    /// Returns each version that has bytes, with the name of its file. `None` if the store does not know the call.
+    fn versions(&self, start: &str) -> io::Result<Option<Vec<(String, Version)>>> {
         let prefix = self.key_of(start)?;
         let query = vec![("versions", String::new()), ("prefix", prefix.clone())];
         let Some(pages) = self.pages(&query, "ListVersionsResult")? else {
-            return self.check_never_versioned().map(|()| Vec::new());
+            return Ok(None);
         };
         // The versions of each file, and how many of them and of its delete markers claim to be the latest.
         let mut files = BTreeMap::<String, (Vec<Version>, usize)>::new();
@@ -83,21 +121,18 @@ impl Bucket {
                 }
             }
         }
-        let mut hidden = Vec::new();
+        let mut all = Vec::new();
         for (name, (mut versions, latest)) in files {
-            if latest == 1 {
-                versions.retain(|version| !version.is_latest);
-            } else if !versions.is_empty() {
+            if latest != 1 && !versions.is_empty() {
                 // SeaweedFS lists two as the latest if versioning was turned on between them.
                 let current = self.current_version(&name)?;
-                versions.retain(|version| Some(&version.id) != current.as_ref());
+                for version in &mut versions {
+                    version.is_latest = Some(&version.id) == current.as_ref();
+                }
             }
-            hidden.extend(versions.into_iter().map(|Version { id, .. }| {
-                let name = name.clone();
-                Hidden::Version { name, id }
-            }));
+            all.extend(versions.into_iter().map(|version| (name.clone(), version)));
         }
-        Ok(hidden)
+        Ok(Some(all))
     }
 
     pub(super) fn unfinished_uploads(&self, start: &str) -> io::Result<Vec<Hidden>> {
