@@ -44,8 +44,8 @@ struct Sender<'a> {
     failure: Option<(Instant, String)>,
 }
 
-/// Sends notices until the future is dropped. `file` has the sender's memory. Fails only at the start: if the file cannot be written, or
-/// if a new sender has no certificate.
+/// Sends notices until the future is dropped. `file` has the sender's memory. Fails only at the start: if a new sender cannot write
+/// the file, or has no certificate.
 pub async fn run(
     target: &Target,
     file: &Path,
@@ -54,11 +54,11 @@ pub async fn run(
     context: Context<'_>,
 ) -> Result<(), Error> {
     let memory = Memory::load(file, entropy, context)?;
+    let mut stored = memory.bytes();
     if memory.cluster.is_empty() {
         context.client()?;
+        files::replace(file, &stored)?;
     }
-    let mut stored = memory.bytes();
-    files::replace(file, &stored)?;
     let mut sender = Sender {
         target,
         machine,
@@ -97,7 +97,8 @@ impl Memory {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(new()),
             read => read.map_err(Error::file("read", file))?,
         };
-        if !bytes.is_empty() && !bytes.starts_with(MEMORY_START) {
+        // A power failure can leave a file of zeros.
+        if bytes.iter().any(|byte| *byte != 0) && !bytes.starts_with(MEMORY_START) {
             return Err(Error::Exists { path: file.into() });
         }
         Ok(serde_json::from_slice(&bytes).unwrap_or_else(|_| {

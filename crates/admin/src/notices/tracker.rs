@@ -150,8 +150,12 @@ impl Tracker {
     /// Notes that a notice about a warning was delivered.
     pub(super) fn note(&mut self, id: u64, has_ended: bool, at: TimeMs) {
         if has_ended {
-            self.open.remove(&id);
-            self.ended.insert(id, at);
+            // The begin may have the date of a sender whose clock is ahead. It must not seem later than its end.
+            let begun = match self.open.remove(&id).map(|tracked| tracked.stage) {
+                Some(Stage::Delivered(begun)) => begun,
+                Some(Stage::Seen | Stage::Begun(_)) | None => at,
+            };
+            self.ended.insert(id, at.max(begun));
             if self.ended.len() > NOTICE_WARNINGS_MAX {
                 self.ended.pop_first();
             }
@@ -216,6 +220,7 @@ mod tests {
         trackers: [Tracker; 3],
         failing: [bool; 3],
         is_blind: bool,
+        first_is_ahead_by: u64,
         seconds: u64,
     }
 
@@ -236,7 +241,11 @@ mod tests {
         }
 
         fn look(&mut self, rank: u8, warnings: &[Warning]) -> Option<String> {
-            let (now, time) = (Duration::from_secs(self.seconds), TimeMs(self.seconds));
+            let skew = if rank == 0 { self.first_is_ahead_by } else { 0 };
+            let (now, time) = (
+                Duration::from_secs(self.seconds),
+                TimeMs(self.seconds + skew),
+            );
             let delivered: Vec<_> = self.trackers.iter().flat_map(Tracker::delivered).collect();
             let tracker = &mut self.trackers[usize::from(rank)];
             tracker.observe(warnings, |_| self.is_blind, now, time);
@@ -306,6 +315,18 @@ mod tests {
         assert_eq!(senders.see(&["sealed"]), ["+sealed"]);
         senders.failing[0] = false;
         assert_eq!(senders.see(&["sealed"]), NONE);
+    }
+
+    #[test]
+    fn a_clock_that_is_ahead_hides_no_warning_that_returns() {
+        let mut senders = Senders {
+            first_is_ahead_by: 600,
+            ..Senders::default()
+        };
+        assert_eq!(senders.see(&["sealed"]), ["+sealed"]);
+        senders.failing[0] = true;
+        assert_eq!(senders.see(&[])[0], "-sealed");
+        assert_eq!(senders.see(&["sealed"])[0], "+sealed");
     }
 
     #[test]

@@ -16,10 +16,14 @@ pub(super) struct Warning {
 }
 
 impl Warning {
-    /// Numbers, times and spans may change. A name with digits, such as `kms2`, may not.
+    /// Numbers, times and spans may change. A name with digits, such as `kms2`, may not. What a backup job says may change, too,
+    /// because each attempt names other files.
     pub(super) fn new(text: &str, is_urgent: bool) -> Self {
         let (mut pattern, mut before) = (String::new(), "");
-        for word in text.split(' ') {
+        let subject = text
+            .split_once(" says: ")
+            .map_or(text, |(subject, _)| subject);
+        for word in subject.split(' ') {
             let may_change = is_figure(word) && !NUMBERED.contains(&before);
             if !may_change {
                 pattern.extend([word, " "]);
@@ -83,6 +87,13 @@ mod tests {
             "ends at 2027-01-11T09:00:00Z, soon",
             "ends at 2027-02-01T10:30:00.250Z, soon"
         ));
+    }
+
+    #[test]
+    fn a_job_that_keeps_failing_is_one_warning() {
+        let says = |machine, file| format!("the backup job on {machine} says: {file}: disk full");
+        assert!(is_same(&says("kms1", "draft-a"), &says("kms1", "draft-b")));
+        assert!(!is_same(&says("kms1", "draft-a"), &says("kms2", "draft-a")));
     }
 
     #[test]
