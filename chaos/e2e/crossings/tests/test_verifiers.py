@@ -168,6 +168,8 @@ class Evidence(Case):
         self.verifies("audit verify crashed --archive archive", "line 10 is cut off")
         self.cli.write("cut", b"".join([*lines[:9], lines[9][:99]]))
         self.fails("audit verify cut --archive archive", "in the middle of a line")
+        self.cli.write("hidden", b"".join([*lines[:9], b"[\r" + lines[9], *lines[9:]]))
+        self.fails("audit verify hidden --archive archive", "carriage return")
 
     def test_each_change_of_an_export_is_found(self) -> None:
         used, forgotten = self.used, self.forgotten

@@ -140,6 +140,10 @@ struct Check<'a, 'k> {
 impl Check<'_, '_> {
     /// Returns false for a line that is cut off.
     fn line(&mut self, bytes: &[u8]) -> Result<bool, Error> {
+        // JSON takes this for a space, but other programs begin a new line there.
+        if bytes.contains(&b'\r') {
+            return Err(self.invalid("it has a carriage return"));
+        }
         let mut line: Value = match serde_json::from_slice(bytes) {
             Ok(line) => line,
             Err(error) if error.is_eof() => return Ok(false),
