@@ -67,6 +67,15 @@ async fn keys_are_made_once_and_only_with_the_permission() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn all_refused_creations_of_a_batch_wait_together() {
+    let (world, start) = (World::unsealed().await, Instant::now());
+    let answers = encrypt(&world, first_uses(1_000)).await.unwrap();
+    let denied = Err("PERMISSION_DENIED".to_owned());
+    assert!(answers.iter().all(|answer| *answer == denied));
+    assert!(start.elapsed().as_secs() < 3);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_page_with_many_erased_people_has_a_record_for_each_and_does_not_wait() {
     let world = world_with(10_000).await;
     let made = encrypt(&world, first_uses(30)).await.unwrap();

@@ -71,7 +71,17 @@ impl CryptoApi {
             caller.over_quota.get_or_init(|| denial);
             return Ok(failures);
         }
-        for some in missing.chunks(FIRST_USES_AT_ONCE) {
+        // Refusals wait for the end of their second, so all of them wait together.
+        let (allowed, refused): (Vec<_>, Vec<_>) = replica.with_state(|state| {
+            let (call, access) = (caller.call(state), state.access());
+            let decide =
+                |name| access.decide(&call, Permission::CreateKey, Target::key(name, None));
+            missing
+                .iter()
+                .copied()
+                .partition(|name| decide(name).is_ok())
+        });
+        for some in allowed.chunks(FIRST_USES_AT_ONCE).chain([&refused[..]]) {
             let creations = some.iter().map(|it| self.create(caller, it).boxed());
             let results = join_all(creations.collect::<Vec<_>>()).await;
             let results = some.iter().zip(results);
