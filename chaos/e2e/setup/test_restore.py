@@ -43,11 +43,11 @@ class Disaster(Case):
         ready = "until conclave audit root; do sleep 1; done"
         return job.spawn(f"sh -ec 'conclave enrol invitation; {ready}; exec conclave backup take --to {place} --every 1h {options}'")
 
-    def begin_undo(self, world, options="--backup-to none", planner=None):
+    def begin_undo(self, world, options="--backup-to none", planner=None, key="demo/first"):
         """Ends with a new node that runs, and is sealed. Returns the command's line, its process, and the old node."""
         (old,), world.nodes = world.nodes, [Node(world, "kms2")]
         world.nodes[0].variables |= {name: value for name, value in old.variables.items() if name != "HOME"}
-        line = f"conclave backup restore --from {self.place} --undo demo/first --yes {options} --node {world.nodes[0].place}"
+        line = f"conclave backup restore --from {self.place} --undo {key} --yes {options} --node {world.nodes[0].place}"
         planner = planner or world.ops
         restoring = planner.spawn(line).says("the old nodes to stop")
         old.kill()
@@ -134,6 +134,19 @@ class Restore(Disaster):
         self.back_up(world)
         self.assertIn("would come back DEACTIVATED", ops.refused(line))
 
+    def test_an_authority_that_may_be_an_old_copy_admits_no_old_invitation_and_warns_at_a_revocation(self):
+        world = self.begin(1)
+        ops = world.ops
+        ops("authority invite gone")
+        self.back_up(world)
+        ops("key deactivate demo/first")
+        self.back_up(world)
+        _, restoring, _ = self.begin_undo(world)
+        self.unseal(world)
+        self.assertIn("The open invitation of gone no longer counts", restoring.ends())
+        self.assertIn("knows no such certificate and no such invitation", ops.refused("conclave authority revoke gone"))
+        self.assertIn(b"STILL WORK", ops.attempt("conclave authority revoke bob").stderr)
+
     def test_an_undo_takes_the_repository_over_and_ends_with_a_key_that_works(self):
         world = self.begin(1)
         ops = world.ops
@@ -172,6 +185,15 @@ class Restore(Disaster):
         self.unseal(world)
         self.assertNotIn("NOT DONE YET", restoring.ends())
         self.assertEqual(world.ops.data("conclave decrypt", self.ciphertext), b"hello")
+
+    @slow
+    def test_an_undo_finds_a_key_that_has_released_its_name_after_its_destruction(self):
+        world = self.destroy_first_key()
+        name = world.ops("key release-name demo/first")["name"]
+        self.back_up(world)
+        _, restoring, _ = self.begin_undo(world, key=name)
+        self.unseal(world)
+        self.assertIn("demo/first is ACTIVE again", restoring.ends())
 
     @slow
     def test_a_planner_who_may_not_cancel_the_destruction_is_told_the_commands(self):

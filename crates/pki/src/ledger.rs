@@ -46,6 +46,9 @@ pub struct Ledger {
     /// Those whose keys were lost together with the authority, until its recovery ends.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_principals: Vec<String>,
+    /// When the cluster was last restored. Its nodes then lost what other copies of the authority had told them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored_at: Option<TimeMs>,
 }
 
 /// The replacement of a node, until the node that leaves is revoked. The cluster forgets a replacement when the vote has moved.
@@ -142,6 +145,7 @@ impl Ledger {
             restoring: None,
             replacing: Vec::new(),
             lost_principals: Vec::new(),
+            restored_at: None,
         }
     }
 
@@ -406,6 +410,19 @@ impl Ledger {
         let all = self.invitations.values_mut();
         let open = all.filter(|it| it.state == InvitationState::Open && is_meant(it));
         open.map(|it| it.state = InvitationState::Withdrawn).count()
+    }
+
+    /// Withdraws the open invitations of people and programs. Returns their names.
+    pub fn withdraw_invited_principals(&mut self) -> BTreeSet<PrincipalName> {
+        let all = self.invitations.values_mut();
+        let open = all
+            .filter(|invited| invited.state == InvitationState::Open && invited.beside.is_none());
+        let withdraw = |invited: &mut Invited| {
+            let name = invited.principal.clone()?;
+            invited.state = InvitationState::Withdrawn;
+            Some(name)
+        };
+        open.filter_map(withdraw).collect()
     }
 
     pub(crate) fn trusted(&self) -> std::ops::Range<usize> {

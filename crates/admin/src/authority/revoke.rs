@@ -3,7 +3,7 @@
 use super::directory::Directory;
 use super::issue::Named;
 use super::visit::Visit;
-use crate::{Context, Error};
+use crate::{Context, Error, text};
 use conclave_client::v1;
 use conclave_core::{NodeId, PrincipalName, Reason, Rule};
 use conclave_env::RemoteIdentity;
@@ -62,6 +62,13 @@ pub async fn revoke(
             problem: "the authority knows no such certificate and no such invitation".to_owned(),
             remedy: "see `conclave authority list`, or give the certificate's file with --certificate. A node needs --node",
         });
+    }
+    if let (Target::Principal(name), Some(at)) = (target, ledger.restored_at) {
+        context.dialog.warn(&format!(
+            "the cluster was restored at {}. If the authority was an older copy then, {name} may have certificates that it does not know, \
+             and that STILL WORK. To stop all of them, run `conclave access add 'deny {name} all on *'`",
+            text::time_ms(at.0)
+        ));
     }
     // No later command waits for this node, unless the cluster cannot begin without it.
     if let Some(RemoteIdentity::Node(id)) = owner

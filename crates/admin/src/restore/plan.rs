@@ -60,6 +60,9 @@ impl Restore {
             Some(_) => self.authority.open(context).await?,
             None => self.authority.create(cluster, None, context).await?,
         };
+        if ledger.is_some_and(|ledger| ledger.restoring.is_none()) {
+            doubt_register(&mut authority.ledger, context);
+        }
         self.enter(&mut authority.ledger, &checked, details);
         if self.is_practice {
             self.write_profiles(&mut authority, context)?;
@@ -186,8 +189,22 @@ impl Restore {
                          the same, one of them runs this command, and names their copy with --share and --identity",
             });
         }
+        let planned = reading.replay.state().places().jobs().planned();
+        if planned.len() > 1 && !self.is_practice {
+            let names: Vec<_> = planned
+                .values()
+                .map(|it| text::one_line(&it.name))
+                .collect();
+            context.dialog.warn(&format!(
+                "the old cluster has backups in {}. The restored one knows a repository only when a job writes it, so start a job \
+                 with --take-over for each that you keep. Custodians keep no old shares for the others",
+                names.join(", ")
+            ));
+        }
         let key = self.undo.as_deref();
-        let undone = key.map(|key| undo::plan(key, reading)).transpose()?;
+        let undone = key
+            .map(|key| undo::plan(key, reading, context.clock.now()))
+            .transpose()?;
         if let Some(left) = undone.as_ref().and_then(|it| undo::left_ended(it, reading)) {
             context.dialog.warn(&left);
         }
@@ -341,6 +358,16 @@ impl Restore {
             leaves_repository: checked.leaves_repository,
             details: Some(Box::new(details)),
         });
+    }
+}
+
+/// The authority may be an older copy, and no backup has what it would have learnt from the old nodes.
+fn doubt_register(ledger: &mut Ledger, context: Context<'_>) {
+    ledger.restored_at = Some(context.clock.now());
+    for name in ledger.withdraw_invited_principals() {
+        context.dialog.note(&format!(
+            "The open invitation of {name} no longer counts, because somebody may have withdrawn it. If it is needed, make a new one."
+        ));
     }
 }
 

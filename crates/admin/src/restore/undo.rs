@@ -3,13 +3,13 @@
 use super::reading::Reading;
 use crate::{Context, Error, text};
 use conclave_client::v1;
-use conclave_core::{KeyState, KeyVersion, Life, Transition, VersionNumber};
+use conclave_core::{KeyState, KeyVersion, Life, TimeMs, Transition, VersionNumber};
 use conclave_pki::UndoneKey;
 
 /// Returns what the restored state has of the key. Fails if it lacks the key's material.
-pub(super) fn plan(name: &str, reading: &Reading) -> Result<UndoneKey, Error> {
+pub(super) fn plan(name: &str, reading: &Reading, now: TimeMs) -> Result<UndoneKey, Error> {
     let (report, file) = (&reading.report, &reading.origin.file);
-    let version = report.mistake().map_or(0, |(_, version)| version);
+    let (name, version) = report.mistake().unwrap_or((name, 0));
     let mut keys = reading.replay.state().keys().list("", None);
     let key = keys.find(|key| key.info.name.as_str() == name);
     let all = key.into_iter().flat_map(|key| key.versions.iter());
@@ -35,6 +35,14 @@ pub(super) fn plan(name: &str, reading: &Reading) -> Result<UndoneKey, Error> {
                 "the material of {shown} is erased from {file}, so no restore of this backup brings it back"
             ),
             remedy: "leave the cluster running. If you have a copy of the repository from before the erasure, name it in --from",
+        });
+    }
+    if key.loan_ends().is_some_and(|until| until <= now) {
+        return Err(Error::NothingDone {
+            problem: format!(
+                "the material of {shown} has expired, so the restored cluster would remove it again"
+            ),
+            remedy: "leave the cluster running, and let the owner import the material again",
         });
     }
     let own = key

@@ -212,7 +212,7 @@ impl Key {
     }
 
     /// When the material of a lent key is removed. `None` while the key has no material.
-    pub(crate) fn loan_ends(&self) -> Option<TimeMs> {
+    pub fn loan_ends(&self) -> Option<TimeMs> {
         let until = self.info.fields().loan.as_ref()?.until?;
         let version = self.versions.get(self.info.primary)?;
         version.wrapped.is_some().then_some(until)
