@@ -152,6 +152,10 @@ pub enum Error {
     Interrupted,
     #[error("the cluster cannot re-wrap all data keys. Still under older versions: {0}")]
     DataKeysLeft(u64),
+    #[error(
+        "{0} ending(s) became final before the last custodian signed, and are NOT back. The others come back"
+    )]
+    RecoveryTooLate(u64),
 }
 
 impl From<InputError> for Error {
@@ -263,6 +267,7 @@ impl Error {
             Self::NothingDone { .. } => "NOTHING_DONE",
             Self::Interrupted => "INTERRUPTED",
             Self::DataKeysLeft(_) => "DATA_KEYS_LEFT",
+            Self::RecoveryTooLate(_) => "RECOVERY_TOO_LATE",
         }
     }
 
@@ -270,6 +275,9 @@ impl Error {
     pub fn remedy(&self) -> &str {
         match self {
             Self::Client(error) => error.remedy(),
+            Self::RecoveryTooLate(_) => {
+                "find them with `conclave audit list`. For two more days, a restore can bring them back (manual: Disaster recovery)"
+            }
             Self::DataKeysLeft(_) => {
                 "see the states with `conclave key get`: the key and its primary version must be ACTIVE, and an older version must \
                  be able to decrypt. Do not destroy these versions. In a region, home does the work: run this command at home"
@@ -369,6 +377,7 @@ impl Error {
             | Self::Nodes { .. }
             | Self::NothingDone { .. }
             | Self::DataKeysLeft(_)
+            | Self::RecoveryTooLate(_)
             | Self::BrokenPipe
             | Self::Unread
             | Self::Refused(_)

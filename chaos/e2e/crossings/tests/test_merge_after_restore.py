@@ -41,6 +41,33 @@ class MergeAfterRestore(Pair):
         self.merge(self.twin, self.home, with_fingerprints=True)
         self.assertEqual(self.rights(self.twin), (False, False))
 
+    def restore_the_standby_into_a_split_that_has_ended(self, with_records):
+        self.home(f"key destroy {SECOND} --force")
+        self.home("region wait")
+        self.estate.stop("home")
+        self.twin.vote("region take-over")
+        self.twin(f"key cancel-destroy {SECOND}")
+        self.twin(f"access remove '{RULE}'")
+        self.estate.start("home")
+        until(self.home.is_fenced, "home hears of the takeover")
+        self.estate.back_up("twin")
+        self.merge(self.twin, self.home)
+        self.twin("region switch-over main")
+        until(lambda: self.home.is_home_of(self.twin))
+        self.home(f"key destroy {SECOND} --force")
+        self.home(f"access add '{RULE}'")
+        self.estate.restore("twin", with_records)
+        self.merge(self.home, self.twin, with_fingerprints=True)
+        self.assertEqual((self.home(f"key get {SECOND}")["state"], self.rights(self.home)[1]), ("DESTROY_SCHEDULED", True))
+
+    @slow
+    def test_a_standby_from_a_split_that_has_ended_repeats_no_change(self):
+        self.restore_the_standby_into_a_split_that_has_ended(with_records=False)
+
+    @slow
+    def test_nor_does_it_with_its_later_records(self):
+        self.restore_the_standby_into_a_split_that_has_ended(with_records=True)
+
     @slow
     def test_a_region_that_has_followed_the_other_site(self):
         self.estate.add_region(lease="2s")

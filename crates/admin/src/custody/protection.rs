@@ -56,6 +56,14 @@ pub async fn recover(
     .await
 }
 
+/// Fails if the custodians have decided on a recovery too late for some of its endings.
+pub fn check_in_time(request: &v1::CustodianRequest) -> Result<(), Error> {
+    match (request.approvals_missing, request.missed_count) {
+        (0, missed @ 1..) => Err(Error::RecoveryTooLate(missed)),
+        _ => Ok(()),
+    }
+}
+
 /// What custodians compare, and name in `attend --approve`.
 pub fn fingerprint(request: &v1::CustodianRequest) -> String {
     conclave_pki::fingerprint(request.decision.as_bytes())
@@ -77,6 +85,12 @@ pub fn terms(request: &v1::CustodianRequest) -> String {
             request.ending_count
         ));
         lines.push(endings_table(&request.endings, request.ending_count));
+    }
+    if request.missed_count > 0 {
+        lines.push(format!(
+            "It comes too late for {} ending(s), which have become final since it was made.",
+            request.missed_count
+        ));
     }
     if request.endings.iter().any(is_erasure) {
         lines.push("It undoes the erasure of people, whose data can then be read again.".into());
@@ -106,6 +120,11 @@ pub fn endings_table(endings: &[v1::Ending], count: u64) -> String {
             (key, []) => text::key_and_version(key, ending.version),
             (key, id) => format!("data key {} of {key}", hex::encode(id)),
         };
+        let earlier = if ending.name_is_taken {
+            ", an earlier key of this name"
+        } else {
+            ""
+        };
         let by = if ending.principal.is_empty() {
             "-"
         } else {
@@ -124,7 +143,7 @@ pub fn endings_table(endings: &[v1::Ending], count: u64) -> String {
             ending.record.to_string(),
             ended,
             last,
-            what,
+            what + earlier,
         ]
     };
     let rows: Vec<_> = endings.iter().map(row).collect();

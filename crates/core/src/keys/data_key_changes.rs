@@ -2,7 +2,7 @@
 
 use super::Keys;
 use super::data_key::DataKey;
-use super::data_key_life::{DataKeyChange, DataKeyFields, LifeStep, unique_labels};
+use super::data_key_life::{DataKeyChange, DataKeyFields, DataKeyLife, LifeStep, unique_labels};
 use super::labels::{changed_labels, check_label_change};
 use crate::audit::{Note, Replayed};
 use crate::codec::Later;
@@ -10,6 +10,7 @@ use crate::context::Labels;
 use crate::entry::Entry;
 use crate::ids::{DataKeyId, KeyId};
 use crate::level::Feature;
+use crate::lifecycle::KeyState;
 use crate::refusal::{DataKeyRefusal, Refusal};
 use crate::shared::Shared;
 use conclave_record::{AuditRecord, UnreadableRecord};
@@ -38,7 +39,19 @@ impl Keys {
             step,
             ..
         } = change;
-        let (old, new) = self.changed_by(entry, change)?;
+        let (old, mut new) = self.changed_by(entry, change)?;
+        // A recovery goes by the dates, and a data key can be registered as ACTIVE without one.
+        if let (Some(_), Some(before), Some(after)) = (step, old.life(), new.life())
+            && shared.periods.is_on()
+            && before.reached == KeyState::Active
+            && before.activate_at.is_none()
+        {
+            let activate_at = Some(old.created_at);
+            new.later = DataKeyFields::with(Some(DataKeyLife {
+                activate_at,
+                ..*after
+            }));
+        }
         let taken = self.labels_taken(old.key, change)?;
         if let Some(name) = self
             .names

@@ -7,21 +7,25 @@ use super::data_key_life::{DataKeyChange, LifeStep};
 use super::destroyed::{Destroyed, Destruction};
 use super::holdings::{Holding, unscheduled};
 use super::key::{Key, KeyVersion, Usage, Versions};
-use super::release::name_after_release;
+use super::release::name_after_merge;
 use super::sharing::{KeyCopy, check_shareable};
 use super::version_blocks::is_version_number;
 use crate::access::Access;
 use crate::custody::Custodians;
 use crate::entry::Entry;
-use crate::ids::{AuditSequence, DataKeyId, VersionNumber};
+use crate::ids::{AuditSequence, DataKeyId, KeyId, VersionNumber};
 use crate::level::{Feature, Level};
 use crate::lifecycle::{KeyState, Life, Transition};
 use crate::material::Material;
+use crate::merge::Past;
 use crate::names::{KeyName, KeyringName};
 use crate::refusal::{Refusal, RegionRefusal, SharedThing};
 use crate::shared::Shared;
 use conclave_record::AuditOperation as Op;
 use conclave_record::details::StateChange;
+
+/// The label in which Vault's API notes its minimum. It has disabled only the versions that the key had then.
+const MIN_DECRYPTION_VERSION: &str = "vault.min-decryption-version";
 
 impl Keys {
     /// Whether a key that comes back must give this name up. A name that was released during the split may have stood for an erased person.
@@ -171,7 +175,7 @@ impl Keys {
     }
 
     /// For a key or a version that has come back. A former home was the last to decide on what only it had, so its destructions stay
-    /// scheduled. What this site had stopped before a restore lost it stays stopped.
+    /// scheduled.
     fn stop_again(
         &mut self,
         shared: &mut Shared,
@@ -185,8 +189,23 @@ impl Keys {
         let (ours, history) = (self.own_life(id, part)?, self.by_id(id)?.past(part));
         let scheduled = ours.after(Transition::ScheduleDestruction);
         let scheduled = scheduled.filter(|life| is_of_former_home && life.state == theirs);
-        let life = (shared.base).stopped_as_logged((id, part), scheduled.unwrap_or(ours), history);
+        let life = self.stopped_at_home(shared, (id, part), scheduled.unwrap_or(ours), history);
         self.merge_life(shared, cause, (id, part), life)
+    }
+
+    /// The state of a key or version that comes back as `life`, after the revocations of this site that it has missed.
+    pub(crate) fn stopped_at_home(
+        &self,
+        shared: &Shared,
+        (id, part): (KeyId, Option<VersionNumber>),
+        life: Life,
+        history: Past,
+    ) -> Life {
+        let life = shared.base.stopped_as_logged((id, part), life, history);
+        let label = (self.by_id(id)).and_then(|key| key.info.labels.get(MIN_DECRYPTION_VERSION));
+        let minimum = label.and_then(|text| text.parse().ok()).map(VersionNumber);
+        let is_below = part.is_some() && part < minimum;
+        (life.after(Transition::Disable).filter(|_| is_below)).unwrap_or(life)
     }
 
     /// Adds a data key that this cluster lacks, or its compromise. Its version has come before it.
@@ -244,7 +263,7 @@ impl Keys {
     ) -> Key {
         let mut info = copy.info.clone();
         if is_name_taken {
-            info.name = name_after_release(&info.name, info.id);
+            info.name = name_after_merge(&info.name, info.id);
         }
         info.promote();
         if new.get(info.primary).is_none() {

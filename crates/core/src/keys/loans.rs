@@ -22,6 +22,16 @@ fn has_material(key: &Key) -> bool {
     key.versions.iter().any(|(_, it)| it.wrapped.is_some())
 }
 
+impl Loan {
+    pub(super) fn of_record(record: &AuditRecord, fingerprint: [u8; 32]) -> Self {
+        Self {
+            fingerprint,
+            until: (record.due_ms > 0).then_some(TimeMs(record.due_ms)),
+            ..Self::default()
+        }
+    }
+}
+
 impl Keys {
     /// Refuses a loan for reasons that do not depend on the material. `is_guarded` says whether a removal needs approval.
     pub(crate) fn check_loan(
@@ -92,14 +102,9 @@ impl Keys {
         shared: &mut Shared,
         entry: Entry,
         record: &AuditRecord,
-        fingerprint: [u8; 32],
+        loan: Loan,
         returned: Option<Wrapped>,
     ) -> Option<Replayed> {
-        let loan = Loan {
-            fingerprint,
-            until: (record.due_ms > 0).then_some(TimeMs(record.due_ms)),
-            ..Loan::default()
-        };
         let key = self.key_in(record)?;
         let (id, name) = (key.info.id, key.info.name.clone());
         let is_whole = has_material(key) || returned.is_some();

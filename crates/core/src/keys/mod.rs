@@ -70,7 +70,7 @@ pub use list::{AliasPage, KeyFilter, KeyListing, KeyPage, LabelFilter};
 pub use next_level::SetNote;
 pub use origin::{Loan, Origin, ViewFields};
 pub use release::ResolvedIds;
-pub(crate) use release::name_after_release;
+pub(crate) use release::name_after_merge;
 pub use restore::Restoration;
 pub use rewrap::DueRewrap;
 pub use rewrap_policy::RewrapPolicy;

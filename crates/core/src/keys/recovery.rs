@@ -6,6 +6,7 @@ use super::data_key_life::DataKeyFields;
 use super::destroyed::Destruction;
 use super::key::Key;
 use super::release::name_after_release;
+use super::restore::Part;
 use super::states::life_of;
 use crate::context::Labels;
 use crate::entry::Entry;
@@ -40,17 +41,29 @@ impl Keys {
         life_of(self.by_id(id).filter(is_own)?, version).ok()
     }
 
-    /// Gives a key or a version the state `to`. A key also gets back the name that it has released, if that is still free. Returns its name.
+    /// `logged` is the state before an ending, by its record. A restore may have withheld a deactivation that this record shows.
+    pub(crate) fn state_after_recovery(&self, (id, version): Part, logged: KeyState) -> KeyState {
+        let earlier = self.own_life(id, version).and_then(|life| life.earlier);
+        if logged == KeyState::Deactivated && earlier.is_some_and(KeyState::processes) {
+            KeyState::Disabled
+        } else {
+            logged
+        }
+    }
+
+    /// Gives a key or a version the state `to`. A key also gets back its `old_name`, if it has released that, and it is still free. Returns its name.
     pub(crate) fn recover(
         &mut self,
         shared: &mut Shared,
         entry: Entry,
         (id, version): (KeyId, Option<VersionNumber>),
-        (to, old_name): (KeyState, &KeyName),
+        (to, old_name): (KeyState, Option<&KeyName>),
     ) -> Option<KeyName> {
         let (life, mut name) = (self.own_life(id, version)?, self.names.get(&id)?.clone());
-        let is_released = name != *old_name && name == name_after_release(old_name, id);
-        if version.is_none() && is_released && self.spelling_of(old_name).is_none() {
+        if let Some(old_name) = old_name.filter(|old| version.is_none() && **old != name)
+            && name == name_after_release(old_name, id)
+            && self.spelling_of(old_name).is_none()
+        {
             self.rename(shared, entry, &name, old_name);
             self.spellings.add(old_name);
             name = old_name.clone();

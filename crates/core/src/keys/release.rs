@@ -9,6 +9,7 @@ use crate::entry::Entry;
 use crate::ids::{AuditSequence, KeyId};
 use crate::lifecycle::KeyState;
 use crate::names::KeyName;
+use crate::protection::is_person_key;
 use crate::refusal::{NameRefusal, Refusal};
 use crate::rows::Table;
 use crate::shared::Shared;
@@ -99,6 +100,13 @@ impl Keys {
         shared.rows.save_history(id, AuditSequence(record.sequence));
         Replayed::done_if(self.release_name(shared, entry, &name).is_ok())
     }
+}
+
+/// For a key of another site whose name is taken here. A person's second key stays below their name, where an erasure finds it.
+pub(crate) fn name_after_merge(name: &KeyName, id: KeyId) -> KeyName {
+    let below = KeyName::new(&format!("{name}/released/{}", hex::encode(id.as_bytes())));
+    let below = below.ok().filter(|_| is_person_key(name));
+    below.unwrap_or_else(|| name_after_release(name, id))
 }
 
 pub(crate) fn name_after_release(name: &KeyName, id: KeyId) -> KeyName {

@@ -5,6 +5,7 @@ use super::Keys;
 use super::data_key_life::LifeStep;
 use super::erased_backups::ErasedRows;
 use super::key::Key;
+use super::origin::Loan;
 use crate::audit::{Note, Replay, Replayed};
 use crate::context::Labels;
 use crate::entry::Entry;
@@ -48,6 +49,8 @@ pub struct Restoration {
     returned: BTreeMap<KeyId, Wrapped>,
     /// What the records have made of lost keys and versions. Another site may bring these back.
     pub(crate) lost_lives: BTreeMap<Part, Life>,
+    /// Keys whose re-wrap policy could deactivate a version that the old cluster had kept, or that the restore brings back.
+    pub(crate) stopped_policies: BTreeSet<KeyId>,
     /// The states by the last records.
     pub(super) logged: BTreeMap<Part, KeyState>,
 }
@@ -57,8 +60,8 @@ impl Restoration {
         self.spared.contains(&(key, version))
     }
 
-    /// Going back must not trust what others know, keep what a lender has taken back, or destroy what somebody has saved. But the mistake
-    /// itself is always left out.
+    /// Going back must not trust what others know, keep what a lender has taken back, destroy what somebody has saved, or await shares
+    /// that their custodians have deleted. But the mistake itself is always left out.
     pub(crate) fn keeps(&self, record: &AuditRecord, operation: Op) -> bool {
         self.until != Some(AuditSequence(record.sequence))
             && [
@@ -66,8 +69,21 @@ impl Restoration {
                 Op::MarkDataKeyCompromised,
                 Op::CancelKeyDestruction,
                 Op::RemoveKeyMaterial,
+                Op::AbandonHandover,
             ]
             .contains(&operation)
+    }
+
+    /// For a change that the restore does not make. Without it, the key's policy could deactivate a version before anybody repeats it.
+    pub(crate) fn note_unmade(&mut self, record: &AuditRecord) {
+        let steps = Transition::ALL.map(Transition::operation);
+        let mut deciding = steps
+            .iter()
+            .chain(&[Op::SetKeyRotation, Op::SetRewrapPolicy]);
+        if deciding.any(|operation| record.operation == *operation) {
+            self.stopped_policies
+                .extend(KeyId::from_slice(&record.key_id));
+        }
     }
 
     /// Whether the operator has chosen to go back before this record.
@@ -143,12 +159,14 @@ impl Keys {
         {
             let is_mistake = restoration.until == Some(AuditSequence(record.sequence));
             let returned = restoration.returned.remove(&id);
-            // A loan that ends a kept removal is kept, too.
-            if is_mistake || (restoration.is_late(record) && returned.is_none()) {
+            let loan = Loan::of_record(record, fingerprint);
+            // A loan that ends a kept removal is kept, too. So is an earlier date, which is a kind of removal.
+            let is_kept = returned.is_some() || self.shortens_loan(&name, &loan);
+            if is_mistake || (restoration.is_late(record) && !is_kept) {
                 return Ok(Replayed::LeftOut);
             }
             return Ok(self
-                .begin_loan_again(shared, entry, record, fingerprint, returned)
+                .begin_loan_again(shared, entry, record, loan, returned)
                 .unwrap_or(Replayed::Lost));
         }
         // The rotation has waited for a backup, and this backup has its version.

@@ -214,6 +214,21 @@ impl Base {
         }
     }
 
+    /// Makes the restored state the base, because the other site has all that came before it.
+    pub(crate) fn move_to_restore(&mut self, rows: &mut Rows) {
+        for (rule, base) in &mut self.rules {
+            base.had_it = base.restored.unwrap_or(base.had_it);
+            Row::Rule(rule.clone()).save(rows, *base);
+        }
+        for (id, base) in &mut self.keys {
+            if let Some(restored) = base.restored.as_deref().cloned() {
+                let name = base.facts.name.clone();
+                base.facts = KeyFacts { name, ..restored };
+                Row::Key(*id).save(rows, &*base);
+            }
+        }
+    }
+
     pub(crate) fn note_rule(&mut self, rows: &mut Rows, rule: &Rule, had_it: bool) {
         let is_kept = rule.scope == Scope::All || self.kept_for(rule.scope.keyring()).is_some();
         if self.split.is_some() && is_kept && !self.rules.contains_key(rule) {

@@ -7,6 +7,7 @@ use crate::lifecycle::KeyState;
 use crate::limits::{ENDING_BYTES, PERSON_DIGITS};
 use crate::names::{KeyName, PrincipalName};
 use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Endings of one thing happen in the reverse of this order. So a recovery in this order undoes the newest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -173,6 +174,23 @@ impl Ending {
             ENDING_BYTES
         }
     }
+}
+
+/// If several keys of these endings have had one name, it belongs to the last of them. Returns the others.
+pub fn earlier_holders<'a>(endings: impl Iterator<Item = &'a Ending>) -> BTreeSet<KeyId> {
+    let mut holders = BTreeMap::<&KeyName, BTreeSet<_>>::new();
+    for ending in
+        endings.filter(|ending| (ending.id.kind, ending.id.version) == (EndingKind::Destruction, 0))
+    {
+        if let Some((id, name)) = &ending.key {
+            holders
+                .entry(name)
+                .or_default()
+                .insert((ending.record, *id));
+        }
+    }
+    let earlier = holders.values().flat_map(|keys| keys.iter().rev().skip(1));
+    earlier.map(|(_, id)| *id).collect()
 }
 
 /// Whether the name has the form that clients give to a person's key.

@@ -2,9 +2,10 @@
 
 use super::REQUEST_ROW;
 use super::decision::Decision;
+use super::ending::Ending;
 use crate::codec::Later;
 use crate::custody::Signatures;
-use crate::ids::{Revision, TimeMs};
+use crate::ids::{AuditSequence, Revision, TimeMs};
 use crate::limits::{CUSTODIAN_REQUESTS_MAX, PROPOSAL_LIFE_MS, PROPOSALS_PER_PRINCIPAL_MAX};
 use crate::names::PrincipalName;
 use crate::refusal::ProtectionRefusal;
@@ -22,6 +23,10 @@ pub struct CustodianRequest {
     pub votes: Votes,
     pub signatures: Signatures,
     pub is_decided: bool,
+    /// The size of the audit log at the first signature. A recovery leaves later endings alone, which nobody may have seen.
+    pub signed_before: Option<AuditSequence>,
+    /// For a recovery: how many of its endings have become final while it waited.
+    pub missed: u64,
     pub later: Later<()>,
 }
 
@@ -75,6 +80,8 @@ impl Requests {
             votes: Votes::default(),
             signatures: Signatures::new(),
             is_decided: false,
+            signed_before: None,
+            missed: 0,
             later: Later::default(),
         };
         self.put(rows, id, request);
@@ -84,6 +91,20 @@ impl Requests {
     pub(crate) fn put(&mut self, rows: &mut Rows, id: Revision, request: CustodianRequest) {
         rows.save(Table::Proposals, row(id), &request);
         self.0.insert(id, request);
+    }
+
+    /// Takes endings that have just become final.
+    pub(crate) fn count_missed(&mut self, rows: &mut Rows, endings: &[Ending]) {
+        for (id, request) in self.0.iter_mut().filter(|(_, request)| !request.is_decided) {
+            let Decision::Recover(selection) = &request.decision else {
+                continue;
+            };
+            let is_missed = |ending: &&Ending| ending.id.kind.is_told() && selection.covers(ending);
+            if let count @ 1.. = endings.iter().filter(is_missed).count() {
+                request.missed = request.missed.saturating_add(count as u64);
+                rows.save(Table::Proposals, row(*id), &*request);
+            }
+        }
     }
 
     pub(crate) fn remove_if(

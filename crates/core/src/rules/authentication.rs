@@ -29,6 +29,11 @@ pub enum Ended {
 }
 
 impl Standing<'_> {
+    /// Whether the authority has given the caller's name. To a login or an API key, an administrator can give any name.
+    pub fn is_by_certificate(self) -> bool {
+        matches!(self, Self::Certified | Self::Ended(Ended::Certificate))
+    }
+
     pub fn check(self) -> Result<(), Ended> {
         if let Self::Ended(why) = self {
             Err(why)

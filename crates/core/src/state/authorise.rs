@@ -109,7 +109,7 @@ impl State {
         {
             return Err(refusal);
         }
-        if self.is_for_custodian(call.principal, change) {
+        if self.is_for_custodian(call, change) {
             return Ok(());
         }
         let refuse = |why| Forbidden { act: it.act, why };

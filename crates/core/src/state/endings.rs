@@ -139,11 +139,18 @@ impl State {
         }
         let rows = &mut self.shared.rows;
         (self.protection.requests).remove_if(rows, |_, request| !request.counts_at(entry.clock));
-        let mut left = TICK_WORK_MAX;
+        let (mut left, mut finals) = (TICK_WORK_MAX, Vec::new());
         while let Some(id) = self.endings().due(entry.clock).filter(|_| left > 0) {
             let ending = self.protection.endings.remove(&mut self.shared, id);
             let records = ending.iter().flat_map(Ending::records).copied();
             let records: BTreeSet<_> = records.collect();
+            // Its context may be personal data that was forgotten meanwhile, and that a round of erasure has missed.
+            if let Some(Kept::DataKey(kept)) = ending.as_ref().map(|ending| &ending.kept)
+                && kept.revision < self.shared.erasures.forgotten()
+            {
+                self.shared.erasures.forget(entry, &mut Note::default());
+            }
+            finals.extend(ending);
             left = left.saturating_sub(records.len().max(1));
             if let (Some(data_key), Kind::DataKeyDeletion) = (id.data_key(), id.kind) {
                 for kind in Kind::OF_DATA_KEYS {
@@ -158,6 +165,7 @@ impl State {
                     .record_by_node(entry, Op::ForgetPersonalData, note);
             }
         }
+        (self.protection.requests).count_missed(&mut self.shared.rows, &finals);
         true
     }
 

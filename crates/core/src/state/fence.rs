@@ -9,7 +9,8 @@ use crate::level::Feature;
 use crate::names::{KeyringName, PrincipalName};
 use crate::refusal::Refusal;
 use crate::regions::{
-    Ballot, Claim, CounterClaim, Decision, Fence, LinkState, Partner, Proof, Share, ShareTerms,
+    Ballot, Claim, CounterClaim, Decision, Fence, Home, LinkState, Partner, Proof, Share,
+    ShareTerms,
 };
 use conclave_record::{AuditOperation as Op, AuditRecord};
 use std::collections::BTreeSet;
@@ -61,6 +62,9 @@ impl State {
             .home()
             .filter(|_| self.regions.partner_with(id).is_some());
         if let Some(mut home) = home.cloned() {
+            if self.has_ended_split(&home, claim) {
+                self.shared.base.move_to_restore(&mut self.shared.rows);
+            }
             if let Some(partner) = &mut home.later.partner {
                 partner.epoch = partner.epoch.max(claim.epoch.unwrap_or(0));
                 (partner.handover, partner.switching_until) = Default::default();
@@ -102,6 +106,13 @@ impl State {
         self.regions.note_takeover(&mut self.shared, id);
         fence.by = Some((name, offer));
         self.put_fence(Some(fence));
+    }
+
+    /// Whether this site is restored into a split that has ended since: the other site has got a later epoch without a takeover, and a
+    /// switchover needs the merge. A takeover that the restore has replayed has no signed claim, and may be later.
+    fn has_ended_split(&self, home: &Home, claim: &Claim) -> bool {
+        let epoch = self.regions.partner().map(|partner| partner.epoch);
+        !claim.has_taken_over && claim.epoch > epoch && home.merging().signed_claim.is_some()
     }
 
     /// The link under which this site knows the other, if the claim is new.

@@ -13,6 +13,7 @@ use crate::names::{KeyringName, PrincipalName};
 use crate::protection::{CustodianRequest, Decision, Guarded, ProtectionStep};
 use crate::refusal::{ProtectionRefusal, Refusal};
 use crate::regions::{Ballot, Proof, RegionStep};
+use crate::rules::Call;
 use conclave_record::{AuditOperation as Op, AuditRecord};
 
 impl State {
@@ -94,10 +95,11 @@ impl State {
 
     /// Custodians need no rule, and no rule can stop them: the administrator whose work they undo may have written it. Asking changes
     /// nothing, and a vote needs the share.
-    pub(super) fn is_for_custodian(&self, who: &PrincipalName, change: &Change) -> bool {
+    pub(super) fn is_for_custodian(&self, call: &Call<'_>, change: &Change) -> bool {
         matches!(change, Change::Protection(_))
             && self.is_ceremony_over()
-            && self.custodians.is_custodian(who)
+            && self.custodians.is_custodian(call.principal)
+            && call.standing.is_by_certificate()
     }
 
     pub(super) fn set_period_again(&mut self, record: &AuditRecord) -> Replay {
@@ -167,7 +169,7 @@ impl State {
                     .then_some(())
                     .ok_or(ProtectionRefusal::TooManyKeyrings)
             }
-            Decision::Recover(selection) if self.recoverable(selection).next().is_none() => {
+            Decision::Recover(selection) if self.recoverable(selection, None).next().is_none() => {
                 Err(ProtectionRefusal::NothingToRecover)
             }
             Decision::SetPeriod { .. } | Decision::Recover(_) | Decision::Permit(_) => Ok(()),
@@ -210,6 +212,9 @@ impl State {
         let is_enough = request
             .votes
             .add(&mut ballot, &line, &mut request.signatures)?;
+        let before = *request
+            .signed_before
+            .get_or_insert(self.shared.audit.next());
         if is_enough && !request.is_decided {
             (request.is_decided, request.at) = (true, entry.clock);
             match &request.decision {
@@ -219,7 +224,7 @@ impl State {
                         Some((id, decision.clone(), request.signatures.clone()));
                     self.set_period(entry, keyring.as_ref(), *period_ms);
                 }
-                Decision::Recover(selection) => self.begin_recovery(entry, selection),
+                Decision::Recover(selection) => self.begin_recovery(entry, selection, before),
                 Decision::Permit(_) => {}
             }
         }

@@ -8,25 +8,55 @@ use crate::keys::{Key, Keys, Restoration, RewrapPolicy};
 use crate::lifecycle::KeyState;
 use crate::limits::TICK_WORK_MAX;
 use crate::names::KeyName;
-use crate::protection::{Ending, EndingId, EndingKind as Kind, Kept, Selection};
+use crate::protection::{Ending, EndingId, EndingKind as Kind, Kept, Selection, earlier_holders};
 use conclave_record::details::StateChange;
 use conclave_record::{AuditOperation as Op, AuditRecord};
 
 impl State {
-    /// The endings that a recovery would take back, or would reach after a newer ending of the same thing.
-    pub fn recoverable<'a>(&'a self, selection: &'a Selection) -> impl Iterator<Item = &'a Ending> {
+    /// The endings that a recovery would take back, or would reach after a newer ending of the same thing. `before` is the size of the
+    /// audit log at its first signature.
+    pub fn recoverable<'a>(
+        &'a self,
+        selection: &'a Selection,
+        before: Option<AuditSequence>,
+    ) -> impl Iterator<Item = &'a Ending> {
         let is_own = |(id, _): &(KeyId, KeyName)| self.keys.own_life(*id, None).is_some();
         self.endings().iter().filter(move |ending| {
-            selection.covers(ending)
+            self.is_chosen(ending, selection, before.unwrap_or(AuditSequence(u64::MAX)))
                 && ending.key.as_ref().is_none_or(is_own)
                 && (ending.id.kind != Kind::Policy || self.can_undo(ending))
         })
     }
 
-    pub(super) fn begin_recovery(&mut self, entry: Entry, selection: &Selection) {
-        let recovery = (selection.clone(), self.shared.audit.next());
-        self.protection.decided.recoveries.push(recovery);
+    /// A later destruction is chosen, too, if it lies on top of a chosen ending. Otherwise its author could outlast each recovery.
+    fn is_chosen(&self, ending: &Ending, selection: &Selection, before: AuditSequence) -> bool {
+        let is_signed = |ending: &Ending| ending.record < before && selection.covers(ending);
+        let below =
+            [Kind::Compromise, Kind::Deactivation].map(|kind| EndingId { kind, ..ending.id });
+        is_signed(ending)
+            || (ending.id.kind == Kind::Destruction
+                && selection.covers(ending)
+                && below
+                    .iter()
+                    .any(|id| self.endings().get(*id).is_some_and(is_signed)))
+    }
+
+    pub(super) fn begin_recovery(
+        &mut self,
+        entry: Entry,
+        selection: &Selection,
+        before: AuditSequence,
+    ) {
+        self.protection
+            .decided
+            .recoveries
+            .push((selection.clone(), before));
         self.go_on_recovering(entry);
+    }
+
+    fn is_in_recovery(&self, ending: &Ending) -> bool {
+        let mut recoveries = self.protection.decided.recoveries.iter();
+        recoveries.any(|(selection, before)| self.is_chosen(ending, selection, *before))
     }
 
     /// Does the work of one entry. Returns whether all recoveries are complete.
@@ -35,14 +65,13 @@ impl State {
             return true;
         }
         let (mut last, mut left) = (None, TICK_WORK_MAX);
+        let chosen = self
+            .endings()
+            .iter()
+            .filter(|ending| self.is_in_recovery(ending));
+        let nameless = earlier_holders(chosen);
         while left > 0 {
-            let recoveries = &self.protection.decided.recoveries;
-            let is_next = |ending: &&Ending| {
-                let takes = |(selection, before): &(Selection, AuditSequence)| {
-                    ending.record < *before && selection.covers(ending)
-                };
-                recoveries.iter().any(takes) && self.can_undo(ending)
-            };
+            let is_next = |ending: &&Ending| self.is_in_recovery(ending) && self.can_undo(ending);
             last = self
                 .endings()
                 .after(last)
@@ -54,7 +83,7 @@ impl State {
             };
             let key = self.keys.by_id(KeyId(id.subject));
             left = left.saturating_sub(key.map_or(1, Key::work_of_change));
-            self.undo(entry, id);
+            self.undo(entry, id, !nameless.contains(&KeyId(id.subject)));
         }
         self.protection.save_settings(&mut self.shared);
         last.is_none()
@@ -101,8 +130,11 @@ impl State {
         if !(self.keys.own_life(id, version)).is_some_and(|life| is_ended(life.state)) {
             return Ok(Replayed::Needless);
         }
+        // A restore does not make the recovery's change of the policy again.
+        restoration.stopped_policies.extend(version.map(|_| id));
+        let to = self.keys.state_after_recovery(part, to);
         self.keys
-            .recover(&mut self.shared, entry, part, (to, &name));
+            .recover(&mut self.shared, entry, part, (to, Some(&name)));
         self.shared
             .rows
             .save_history(id, AuditSequence(record.sequence));
@@ -116,12 +148,12 @@ impl State {
         id: KeyId,
         version: Option<VersionNumber>,
     ) -> Option<()> {
-        let (name, to) = (self.keys.by_id(id)?.info.name.clone(), KeyState::Disabled);
+        let to = KeyState::Disabled;
         self.forget_ending(EndingId::of_key(id, version, Kind::Deactivation));
         if version.is_some() {
             self.stop_policy(entry, id);
         }
-        (self.keys).recover(&mut self.shared, entry, (id, version), (to, &name))?;
+        let name = (self.keys).recover(&mut self.shared, entry, (id, version), (to, None))?;
         let note = Note {
             detail: StateChange::new(KeyState::Deactivated, to).into(),
             ..self.keys.key_note(&self.access, &name, version)
@@ -154,7 +186,7 @@ impl State {
         }
     }
 
-    fn undo(&mut self, entry: Entry, id: EndingId) -> Option<()> {
+    fn undo(&mut self, entry: Entry, id: EndingId, gets_name: bool) -> Option<()> {
         let ending = self.protection.endings.remove(&mut self.shared, id)?;
         let asked_by_record = Some(ending.record.0);
         let detail = |to: KeyState| {
@@ -193,12 +225,10 @@ impl State {
             self.stop_policy(entry, *key);
         }
         if let Kept::State(to) | Kept::StateBeforePolicy(to) = ending.kept {
-            let name = (self.keys).recover(
-                &mut self.shared,
-                entry,
-                (*key, id.version()),
-                (to, old_name),
-            )?;
+            let part = (*key, id.version());
+            let to = self.keys.state_after_recovery(part, to);
+            let old_name = gets_name.then_some(old_name);
+            let name = (self.keys).recover(&mut self.shared, entry, part, (to, old_name))?;
             let note = Note {
                 detail: detail(to)?,
                 ..self.keys.key_note(&self.access, &name, id.version())
@@ -216,7 +246,7 @@ impl State {
         let id = EndingId::of_key(data_key.key, Some(data_key.version), Kind::Deactivation);
         let ending = self.endings().get(id)?;
         let is_by_policy = matches!(ending.kept, Kept::StateBeforePolicy(_));
-        (is_by_policy && self.can_undo(ending)).then(|| self.undo(entry, id))?
+        (is_by_policy && self.can_undo(ending)).then(|| self.undo(entry, id, false))?
     }
 
     fn undo_of_data_key(&mut self, entry: Entry, ending: Ending) -> Option<()> {
@@ -230,7 +260,7 @@ impl State {
     }
 
     /// Otherwise the next tick would deactivate the versions again.
-    fn stop_policy(&mut self, entry: Entry, id: KeyId) -> Option<()> {
+    pub(super) fn stop_policy(&mut self, entry: Entry, id: KeyId) -> Option<()> {
         let info = &self
             .keys
             .by_id(id)

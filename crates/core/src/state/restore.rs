@@ -44,6 +44,9 @@ impl State {
         if replayed == Replayed::Done && self.periods().is_on() {
             self.note_ending(record, &mut deleted);
         }
+        if matches!(replayed, Replayed::ToRepeat | Replayed::LeftOut) {
+            restoration.note_unmade(record);
+        }
         let sequence = self.shared.audit.append_leaf(&mut self.shared.rows, leaf);
         // A policy is not made again, but the versions that it has deactivated count for its author.
         if replayed == Replayed::ToRepeat && record.operation == Op::SetRewrapPolicy {
@@ -103,6 +106,9 @@ impl State {
             .destroy_erased(&mut self.shared, (&self.access, entry), &restoration.erased);
         self.keys
             .record_reinstated(&mut self.shared, &self.access, restoration, entry);
+        for key in &restoration.stopped_policies {
+            self.stop_policy(entry, *key);
+        }
         self.note_endings();
     }
 

@@ -1,6 +1,7 @@
 //! A handover needs a quorum, takes effect at one entry, and loses no key.
 
 use crate::incidents::cluster::{CUSTODIANS, Cluster, DAY, PROOF, create, key, who, wrapped};
+use crate::incidents::rules::add;
 use conclave_core::custody::{Backup, BackupStep, Drawn, HandoverKind, HandoverStep};
 use conclave_core::places::{BackupJob, Destination, Look};
 use conclave_core::refusal::HandoverRefusal;
@@ -298,4 +299,14 @@ fn old_shares_stay_until_a_backup_opens_without_them() {
     cluster.must("root", confirm(50, ID));
     cluster.must("root", confirm(5, old));
     cluster.must("emil", discard());
+}
+
+#[test]
+fn going_back_revives_no_abandoned_handover() {
+    let mut old = drawn();
+    let (mut new, mistake) = (old.backup(), old.state.audit().size());
+    old.must("root", add("allow bea user on a"));
+    old.must("root", Change::Handover(HandoverStep::Abandon { id: ID }));
+    new.restore(&mut old, Some(mistake));
+    assert_eq!(new.write("dora", confirm_share()), Err(Refusal::StaleSet));
 }

@@ -1,7 +1,7 @@
 //! A lent key works only while its owner lends the material, and never with other material.
 
 use crate::incidents::cluster::{
-    Cluster, HOUR, create, destroy, key, set_rotation, transition, wrapped,
+    Cluster, DAY, HOUR, create, destroy, key, set_rotation, transition, wrapped,
 };
 use crate::incidents::restore::replay;
 use crate::incidents::rules::add;
@@ -240,4 +240,21 @@ fn a_restore_keeps_material_that_was_taken_back_and_lent_again() {
     assert_eq!(old.lend(7, None), None);
     assert_eq!(new.restore(&mut old, None).pop(), Some(Replayed::Done));
     assert!(has_material(&new.state));
+}
+
+#[test]
+fn going_back_keeps_only_an_earlier_date() {
+    for (later, kept) in [(DAY, DAY), (3 * DAY, 2 * DAY)] {
+        let mut old = Cluster::with_lent_key();
+        assert_eq!(old.lend(7, Some(2 * DAY)), None);
+        let (mut new, mistake) = (old.backup(), old.state.audit().size());
+        old.must("root", add("allow bea user on a"));
+        assert_eq!(old.lend(7, Some(later)), None);
+        new.restore(&mut old, Some(mistake));
+        let lent = new.state.keys().get(&key(NAME));
+        assert_eq!(
+            lent.and_then(conclave_core::Key::loan_ends),
+            Some(TimeMs(kept))
+        );
+    }
 }

@@ -403,3 +403,29 @@ fn a_policy_that_was_changed_after_the_backup_deactivates_nothing() {
             .deactivate_old
     );
 }
+
+#[test]
+fn no_policy_deactivates_a_version_because_the_restore_lacks_a_change() {
+    let never = Change::SetRotation {
+        name: key("a/k"),
+        every: None,
+    };
+    let disabling = transition_of("a/k", Some(1), Transition::Disable);
+    for (change, is_left_out) in [
+        (never, false),
+        (disabling, true),
+        (deactivate_old_versions(false), true),
+    ] {
+        let mut old = Cluster::with_data_key(Level::NEWEST);
+        old.must("root", deactivate_old_versions(true));
+        let (mut new, until) = (old.backup(), old.state.audit().size());
+        old.must("root", add("allow bea user on a"));
+        old.must("root", change);
+        new.restore(&mut old, is_left_out.then_some(until));
+
+        new.must("root", rotate("a/k", 1, 2));
+        new.rewrap_to(2);
+        new.tick_at(new.time + 1);
+        assert_eq!(new.version_state(1), KeyState::Active);
+    }
+}

@@ -198,6 +198,11 @@ impl Caller {
         }
     }
 
+    pub(crate) fn is_custodian(&self, state: &State) -> bool {
+        state.custodians().is_custodian(&self.principal)
+            && self.reads(state).standing.is_by_certificate()
+    }
+
     /// Decides a read.
     pub(crate) fn may(
         &self,

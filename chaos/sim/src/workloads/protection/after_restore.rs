@@ -38,6 +38,7 @@ impl Recovery {
                 now,
             )
             .await
+                == Some(0)
             {
                 break;
             }

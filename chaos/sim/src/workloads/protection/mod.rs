@@ -111,7 +111,7 @@ impl People {
     async fn act(&mut self) -> Option<()> {
         match self.rng.random_range(0..20) {
             0..5 => self.add_subject().await,
-            5..13 => self.end().await,
+            5..13 => self.end(|_| true).await,
             13..16 => self.recover().await,
             16 => {
                 let period_ms = PERIODS_MS.get(self.rng.random_range(0..=PERIODS_MS.len()));
@@ -133,7 +133,7 @@ impl People {
                 client.set_protection_period(request.clone()).await
             })
             .await?;
-        self.vote(&asked).await?;
+        self.vote(&asked, 0).await?;
         self.period_ms = period_ms.unwrap_or(self.cluster_period_ms);
         Some(())
     }
@@ -158,7 +158,18 @@ impl People {
         } else {
             self.demand("admin", call).await?
         };
-        self.vote(&asked).await?;
+        if self.rng.random() {
+            // What ends after the first signature must stay ended.
+            self.vote(&asked, u32::MAX).await?;
+            if self
+                .end(|subject| subject.endings.is_empty())
+                .await
+                .is_some()
+            {
+                self.shared.count("ending between two signatures");
+            }
+        }
+        self.vote(&asked, 0).await?;
         for (index, _) in &changes {
             self.settle(*index);
         }
@@ -213,8 +224,9 @@ impl People {
         Some(())
     }
 
-    /// The custodians sign, one after the other. Those who happen to run `custody attend` sign there, too.
-    async fn vote(&mut self, asked: &v1::CustodianRequest) -> Option<()> {
+    /// The custodians sign, one after the other, until at most `missing` signatures lack. Those who happen to run `custody attend` sign
+    /// there, too.
+    async fn vote(&mut self, asked: &v1::CustodianRequest, missing: u32) -> Option<()> {
         loop {
             let status = self
                 .demand("admin", async |client| {
@@ -232,7 +244,8 @@ impl People {
                     continue;
                 };
                 let now = self.shared.diary.lock().now;
-                if votes::sign(&self.client(name), &kept, asked, now).await {
+                let left = votes::sign(&self.client(name), &kept, asked, now).await;
+                if left.is_some_and(|left| left <= missing) {
                     return Some(());
                 }
             }

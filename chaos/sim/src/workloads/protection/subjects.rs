@@ -57,8 +57,9 @@ impl People {
         Some(())
     }
 
-    pub(super) async fn end(&mut self) -> Option<()> {
-        let (index, subject) = self.choose(|subject| !next_states(subject).is_empty())?;
+    pub(super) async fn end(&mut self, fits: fn(&Subject) -> bool) -> Option<()> {
+        let (index, subject) =
+            self.choose(|subject| fits(subject) && !next_states(subject).is_empty())?;
         let state = *next_states(&subject).choose(&mut self.rng)?;
         let wait_ms =
             u64::from(state == KeyState::DestroyScheduled) * u64::from(WAIT_HOURS) * HOUR_MS;

@@ -6,13 +6,13 @@ use conclave_core::TimeMs;
 use conclave_core::custody::custodian_statement;
 use conclave_crypto::custodian::CustodianKey;
 
-/// Returns whether the request is then decided.
+/// Returns how many signatures are still missing. `None` if the vote has failed.
 pub(super) async fn sign(
     client: &Client,
     kept: &Kept,
     asked: &v1::CustodianRequest,
     now: TimeMs,
-) -> bool {
+) -> Option<u32> {
     let share = &kept.opened;
     let statement = custodian_statement((share.cluster, share.set.set_id), now, &asked.decision);
     let request = v1::ApproveDecisionRequest {
@@ -23,5 +23,5 @@ pub(super) async fn sign(
         signed_at_ms: now.0,
     };
     let answer = client.approve_decision(request).await;
-    answer.is_ok_and(|request| request.approvals_missing == 0)
+    answer.ok().map(|request| request.approvals_missing)
 }

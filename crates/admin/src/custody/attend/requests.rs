@@ -1,7 +1,7 @@
 //! Signs the requests of a protected cluster: a period, a recovery, or a change that needs the custodians.
 
 use super::Attendee;
-use crate::custody::protection::{QUESTION, fingerprint, sign, terms};
+use crate::custody::protection::{QUESTION, check_in_time, fingerprint, sign, terms};
 use crate::dialog::Topic;
 use crate::error::Error;
 use crate::fleet;
@@ -42,6 +42,15 @@ impl Attendee<'_> {
                 0 => format!("you have signed request {id}, and the custodians have decided"),
                 missing => format!("you have signed request {id}, and {missing} more must sign"),
             });
+            if let (0, left @ 1..) = (after.approvals_missing, after.ending_count) {
+                self.left.insert(format!(
+                    "{left} ending(s) of request {id} are not taken back yet. The cluster takes back a thousand a second, but none \
+                     that lies under a newer ending: see `conclave custody protect`"
+                ));
+            }
+            if let Err(late) = check_in_time(&after) {
+                self.fail_later(late);
+            }
         }
         Ok(())
     }

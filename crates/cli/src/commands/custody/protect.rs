@@ -111,13 +111,14 @@ pub(crate) async fn recover(args: RecoverArgs, session: &Session) -> Result<(), 
         data_key_ids: args.data_key.into_iter().map(|id| id.0).collect(),
     };
     let request = protection::recover(session.context(), selection, &args.sign.options()).await?;
+    protection::check_in_time(&request)?;
     // An administrator may ask without the right to read this.
     let client = session.context().client()?;
     let others = client.get_protection(v1::GetProtectionRequest {}).await;
     let done = match request.ending_count {
         0 => match others.map_or(0, |status| status.endings.len()) {
-            0 => "All of it is back.".to_owned(),
-            _ => "All that you have chosen is back. Other endings go on, and can keep it from opening: see `conclave custody protect`.".to_owned(),
+            0 => "All that was not final yet is back.".to_owned(),
+            _ => "All that the first custodian has signed for is back, unless it was final. Other endings go on, also later ones, and can keep it from opening: see `conclave custody protect`.".to_owned(),
         },
         left => format!(
             "The custodians have decided, and {left} ending(s) are left. The cluster takes back a thousand a second, but none that \
@@ -153,9 +154,14 @@ fn progress(request: &v1::CustodianRequest, done: &str) -> String {
     match request.approvals_missing {
         0 => done.to_owned(),
         missing => format!(
-            "Request {} waits for {missing} more custodian(s), for a day. Each runs `conclave custody attend`, and sees the fingerprint {}.",
+            "Request {} waits for {missing} more custodian(s), for a day. Each runs `conclave custody attend`, and sees the fingerprint {}.{}",
             request.id,
-            fingerprint(request)
+            fingerprint(request),
+            if request.ending_count > 0 {
+                " They must sign before an ending is final."
+            } else {
+                ""
+            }
         ),
     }
 }
@@ -185,7 +191,7 @@ fn status_text(status: &v1::ProtectionStatus) -> String {
 json_of! {
     v1::ProtectionStatus as status { period_ms, endings, ending_count, requests, keyring_periods_ms: status.keyring_periods_ms }
     v1::CustodianRequest as request {
-        id, decision, asked_by, approved_by, approvals_missing, endings, ending_count,
+        id, decision, asked_by, approved_by, approvals_missing, endings, ending_count, missed_count,
         fingerprint: fingerprint(request),
         decided: request.approvals_missing == 0,
     }

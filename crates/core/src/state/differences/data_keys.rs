@@ -38,7 +38,7 @@ impl Comparison<'_> {
             (None, _) if is_deleted => return Vec::new(),
             (None, Some(state)) => (
                 format!(
-                    "only the returning site has it, under a key or version that is {state} at home"
+                    "only the returning site has it, under a key or version that is {state} at home. It opens only if home takes that back"
                 ),
                 Effect::Lost,
             ),

@@ -3,9 +3,10 @@
 use super::Comparison;
 use super::base::BaseOf;
 use crate::ids::VersionNumber;
-use crate::keys::{Key, Keys, name_after_release};
+use crate::keys::{Key, Keys, name_after_merge};
 use crate::lifecycle::{KeyState, Life, Transition};
 use crate::merge::{self, Difference, Effect, KeyFacts, Side, merge_key, merge_life};
+use crate::protection::is_person_key;
 use crate::regions::KeyStates;
 use conclave_record::DurationMs;
 use std::collections::BTreeSet;
@@ -109,11 +110,14 @@ impl Comparison<'_> {
         } else {
             returned
         };
-        let to = self.stopped_as_logged(facts, None, kept);
+        let to = self.stopped_at_home(facts, None, kept);
         let words = if is_taken {
-            let name = name_after_release(&facts.name, facts.id);
+            let name = name_after_merge(&facts.name, facts.id);
+            let advice = is_person_key(&facts.name)
+                .then_some(". If this person is erased, erase them again");
             format!(
-                "each site has its own key of this name. That of the returning site comes back {to}, as {name}"
+                "each site has its own key of this name. That of the returning site comes back {to}, as {name}{}",
+                advice.unwrap_or_default()
             )
         } else {
             format!("only the returning site has it. It comes back {to}")
@@ -127,14 +131,9 @@ impl Comparison<'_> {
         Some(Difference::new(facts.name.as_str(), &words, None, effect))
     }
 
-    fn stopped_as_logged(
-        &self,
-        key: &KeyFacts,
-        part: Option<VersionNumber>,
-        life: Life,
-    ) -> KeyState {
-        let base = &self.state.shared.base;
-        (base.stopped_as_logged((key.id, part), life, key.past(part))).state
+    fn stopped_at_home(&self, key: &KeyFacts, part: Option<VersionNumber>, life: Life) -> KeyState {
+        let (keys, shared) = (&self.state.keys, &self.state.shared);
+        (keys.stopped_at_home(shared, (key.id, part), life, key.past(part))).state
     }
 
     /// The aliases of a key that only the returning site has come back with it, unless home uses their names.
@@ -154,7 +153,9 @@ impl Comparison<'_> {
 
     /// The returning site has destroyed a key that only it had. If the name stands for a person, home's key must not go on serving.
     fn namesake(&self, theirs: &KeyFacts) -> Option<Difference> {
-        let name = (theirs.state(None) == Some(KeyState::Destroyed)).then_some(&theirs.name)?;
+        let (name, state) = (&theirs.name, theirs.state(None)?);
+        let is_erased = state == KeyState::DestroyScheduled && is_person_key(name);
+        let name = (is_erased || state == KeyState::Destroyed).then_some(name)?;
         let is_new = |it: &&Key| self.base != BaseOf::Outdated && it.info.created_at >= self.since;
         let key = self.state.keys.get(name).filter(is_new)?;
         let disabled = key.info.life().after(Transition::Disable)?;
@@ -179,7 +180,7 @@ impl Comparison<'_> {
                     let returned = Keys::returned_life(*life, true);
                     let is_kept = self.is_signed && life.state == KeyState::DestroyScheduled;
                     let kept = if is_kept { *life } else { returned };
-                    let to = self.stopped_as_logged(&theirs.facts, *part, kept);
+                    let to = self.stopped_at_home(&theirs.facts, *part, kept);
                     format!("only the returning site has it. It comes back {to}")
                 }
                 Some(_) if key.recoveries(*part) > theirs.facts.past(*part).recoveries => {

@@ -3,7 +3,7 @@
 use super::Comparison;
 use super::base::BaseOf;
 use crate::access::{Access, RulesChange};
-use crate::keys::{Key, name_after_release};
+use crate::keys::{Key, name_after_merge};
 use crate::merge::{Difference, Effect, merge_rule, replaces};
 use crate::names::KeyName;
 use crate::regions::RuleRange;
@@ -177,10 +177,7 @@ impl Comparison<'_> {
             return Some(Difference::of_rule(rule, &words, Effect::Listed));
         };
         let known = self.state.keys.by_id(*id);
-        let name = known.map_or_else(
-            || name_after_release(name, *id),
-            |key| key.info.name.clone(),
-        );
+        let name = known.map_or_else(|| name_after_merge(name, *id), |key| key.info.name.clone());
         let words = format!("{start}. Home gets it for {name}");
         let moved = Rule {
             scope: Scope::Key(name),

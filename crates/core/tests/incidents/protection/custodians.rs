@@ -3,6 +3,7 @@
 use super::endings::destroy_by_force;
 use super::{WEEK, all_by, ask, period, protected, vote};
 use crate::incidents::cluster::{Cluster, DAY, HOUR, create, key_spec, who};
+use crate::incidents::logins::{CREDENTIAL, credential};
 use crate::incidents::rules::add;
 use crate::incidents::succession::requiring_signatures;
 use crate::incidents::wrapped_keys::{import, new_key, reusable_job, version};
@@ -75,6 +76,14 @@ fn neither_rules_nor_a_flood_of_requests_stop_a_recovery() {
         cluster.must(name, vote(id, name, &line, now));
     }
     assert_eq!(cluster.key_state("a/k"), KeyState::Active);
+}
+
+#[test]
+fn an_api_key_with_the_name_of_a_custodian_is_no_custodian() {
+    let mut cluster = protected();
+    cluster.must("eve", add(&credential("*").replace("ann", "dora")));
+    let asked = cluster.write_by(("dora", CREDENTIAL), ask(period(None, Some(0))));
+    assert!(matches!(asked, Err(Refusal::PermissionDenied(_))));
 }
 
 #[test]

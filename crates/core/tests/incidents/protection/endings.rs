@@ -234,7 +234,7 @@ fn a_large_recovery_outlasts_the_date() {
         since: Some(TimeMs(start)),
         ..Selection::default()
     };
-    assert_eq!(cluster.state.recoverable(&by_time).count(), 0);
+    assert_eq!(cluster.state.recoverable(&by_time, None).count(), 0);
     cluster.time = start + WEEK - 1;
     cluster.custodians_decide(Decision::Recover(Selection::default()));
     cluster.check_rows();

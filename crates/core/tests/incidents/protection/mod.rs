@@ -3,6 +3,7 @@
 mod custodians;
 mod endings;
 mod histories;
+mod recoveries;
 mod snapshots;
 
 use crate::incidents::cluster::{CUSTODIANS, Cluster, DAY, create, custody, key, who};

@@ -61,7 +61,7 @@ impl ClusterApi {
             status.limit_warnings =
                 replica.with_state(|state| self.0.limit_warnings(state, may_see));
             replica.with_state(|state| {
-                if !may_see && !state.custodians().is_custodian(&caller.principal) {
+                if !may_see && !caller.is_custodian(state) {
                     self.0.tell_endings(&mut status, state, false);
                 }
             });
@@ -94,7 +94,7 @@ impl ClusterApi {
     fn survivor(&self, caller: &Caller) -> Option<wire::Survivor> {
         let settings = self.0.settings();
         self.0.replica.any()?.with_state(|state| {
-            let may_restore = state.custodians().is_custodian(&caller.principal)
+            let may_restore = caller.is_custodian(state)
                 || (caller.may(state, Permission::ManageMembers, Target::CLUSTER)).is_ok();
             may_restore.then(|| wire::Survivor {
                 recorded_at: Some(timestamp(state.time())),

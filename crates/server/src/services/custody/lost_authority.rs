@@ -23,7 +23,7 @@ impl NodeContext {
         asked: ProposeAuthorityRequest,
     ) -> Result<AuthorityProposal, ServiceError> {
         let custody = self.replica.get()?.with_state(|state| {
-            if !state.custodians().is_custodian(&caller.principal) {
+            if !caller.is_custodian(state) {
                 caller.may(state, Permission::ManageMembers, Target::CLUSTER)?;
             }
             Ok::<_, ServiceError>(state.custody().cloned())

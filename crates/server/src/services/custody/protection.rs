@@ -9,7 +9,9 @@ use crate::services::convert;
 use crate::time::timestamp;
 use conclave_core::custody::CustodianSignature;
 use conclave_core::limits::{CUSTODIAN_SIGNATURE_BYTES_MAX, SELECTED_MAX};
-use conclave_core::protection::{CustodianRequest, Decision, Ending, ProtectionStep, Selection};
+use conclave_core::protection::{
+    CustodianRequest, Decision, Ending, ProtectionStep, Selection, earlier_holders,
+};
 use conclave_core::regions::Proof;
 use conclave_core::{
     Change, Denial, KeyId, KeyName, KeyringName, Permission, PrincipalName, Revision, State,
@@ -40,7 +42,7 @@ impl NodeContext {
                 keyring_periods_ms: keyrings.map(|(name, ms)| (name.to_string(), *ms)).collect(),
                 endings: (endings.newest().into_iter().flatten())
                     .take(ENDINGS_LISTED_MAX)
-                    .map(|it| ending(state, it))
+                    .map(|it| ending(it, is_name_taken(state, it)))
                     .collect(),
                 ending_count: endings.groups().map(|(_, count, _)| count as u64).sum(),
                 requests: open.into_iter().map(|open| request(state, open)).collect(),
@@ -160,7 +162,7 @@ fn is_period_set(state: &State, step: &ProtectionStep) -> bool {
 
 /// Custodians need no rule.
 fn may(caller: &Caller, state: &State, act: Permission) -> Result<(), ServiceError> {
-    if !state.custodians().is_custodian(&caller.principal) {
+    if !caller.is_custodian(state) {
         caller.may(state, act, Target::CLUSTER)?;
     }
     Ok(())
@@ -203,27 +205,34 @@ fn request(state: &State, (id, request): (Revision, &CustodianRequest)) -> wire:
         asked_by: request.asked_by.to_string(),
         approved_by: request.signatures.keys().map(ToString::to_string).collect(),
         approvals_missing: u32::try_from(missing).unwrap_or(u32::MAX),
+        missed_count: request.missed,
         ..wire::CustodianRequest::default()
     };
     if let Decision::Recover(selection) = &request.decision {
+        let all = || state.recoverable(selection, request.signed_before);
+        let (earlier, mut kinds) = (earlier_holders(all()), BTreeSet::new());
+        let is_taken =
+            |it: &Ending| earlier.contains(&KeyId(it.id.subject)) || is_name_taken(state, it);
         // The first of each kind comes first, so that many endings of one kind hide no other.
-        let mut kinds = BTreeSet::new();
-        let (firsts, rest): (Vec<_>, Vec<_>) = (state.recoverable(selection))
-            .partition(|it| kinds.insert((it.id.kind, it.is_erasure())));
+        let (firsts, rest): (Vec<_>, Vec<_>) =
+            all().partition(|it| kinds.insert((it.id.kind, it.is_erasure(), is_taken(it))));
         shown.ending_count = (firsts.len() + rest.len()) as u64;
         let listed = firsts.into_iter().chain(rest).take(ENDINGS_PER_REQUEST_MAX);
-        shown.endings = listed.map(|it| ending(state, it)).collect();
+        shown.endings = listed.map(|it| ending(it, is_taken(it))).collect();
     }
     shown
 }
 
-fn ending(state: &State, ending: &Ending) -> wire::Ending {
-    let is_taken = |(id, name): &(KeyId, KeyName)| {
+fn is_name_taken(state: &State, ending: &Ending) -> bool {
+    ending.key.as_ref().is_some_and(|(id, name)| {
         let holder = state.keys().named(name);
         holder.is_some_and(|(key, _)| key.info.id != *id)
-    };
+    })
+}
+
+fn ending(ending: &Ending, name_is_taken: bool) -> wire::Ending {
     wire::Ending {
-        name_is_taken: ending.key.as_ref().is_some_and(is_taken),
+        name_is_taken,
         kind: ending.id.kind.as_str().to_owned(),
         key: ending
             .key

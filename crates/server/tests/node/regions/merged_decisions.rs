@@ -6,7 +6,7 @@ use super::splits::{
     OTHER, assert_lists, come_back, create, lose_home, lose_standby, rejoin, state_of,
 };
 use crate::data_keys::{delete, get, register};
-use crate::keys::{DAY_MS, Step};
+use crate::keys::{DAY_MS, Step, pairs};
 use crate::world::{World, assert_reason, eventually};
 use conclave_core::Signature;
 use conclave_crypto::Share;
@@ -14,6 +14,7 @@ use conclave_crypto::approval::verify;
 use conclave_crypto::custodian::CustodianKey;
 use conclave_proto::store::v1::ApprovalSignature;
 use conclave_proto::v1::{self as wire, KeyState};
+use conclave_proto::vault::MIN_DECRYPTION_VERSION;
 use std::slice::from_ref;
 
 impl World {
@@ -220,6 +221,48 @@ async fn only_a_forced_destruction_ends_what_the_new_home_needs() {
         assert_lists(&shown, OTHER, words);
         assert_eq!(state_of(&eu, OTHER).await, state);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_version_below_the_minimum_of_vault_comes_back_disabled() {
+    let (mut main, mut eu) = paired_sites().await;
+    lose_standby(&main, &mut eu).await;
+    main.rotate(KEY).await;
+    main.rotate(KEY).await;
+    lose_home(&mut main, &mut eu).await;
+    let request = wire::UpdateKeyLabelsRequest {
+        name: KEY.to_owned(),
+        set: pairs(&[(MIN_DECRYPTION_VERSION, "3")]),
+        ..Default::default()
+    };
+    eu.keys("admin").update_key_labels(request).await.unwrap();
+
+    let shown = come_back(&mut main, &eu).await;
+    assert_lists(&shown, "demo/first version 2:", "comes back DISABLED");
+    let versions = eu.key(KEY).await.versions;
+    let states = [1, 2].map(|index| versions[index].state());
+    assert_eq!(states, [KeyState::Disabled, KeyState::Suspended]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_second_key_of_a_person_stays_below_their_name_and_an_erasure_stops_both() {
+    let person = format!("demo/people/{}", "a".repeat(32));
+    let (mut main, mut eu) = paired_sites().await;
+    lose_standby(&main, &mut eu).await;
+    create(&main, &person).await;
+    main.step(&person, Step::ForceDestroy(30)).await.unwrap();
+    let id = hex::encode(main.key(&person).await.key_id);
+    lose_home(&mut main, &mut eu).await;
+    create(&eu, &person).await;
+
+    assert_lists(
+        &come_back(&mut main, &eu).await,
+        &person,
+        "erase them again",
+    );
+    assert_eq!(state_of(&eu, &person).await, KeyState::Disabled);
+    let second = format!("{person}/released/{id}");
+    assert_eq!(state_of(&eu, &second).await, KeyState::DestroyScheduled);
 }
 
 #[tokio::test(start_paused = true)]
