@@ -222,6 +222,19 @@ class Restore(Disaster):
         self.assertNotIn("to stop", said)
 
     @slow
+    def test_a_backup_that_a_rotation_of_the_root_key_refuses_still_saves_the_records(self):
+        world = self.begin(1)
+        self.back_up(world)
+        world.ops("custody rotate-root")
+        world.alice.spawn("conclave custody attend").says("waiting for").kill()
+        fingerprint = re.search(r"the rekey with the fingerprint (\S+)", world.bob.refused("conclave custody attend"))[1]
+        for who in world.custodians:
+            who.attempt(f"conclave custody attend --approve {fingerprint} --wait 2s")
+        before = set(self.place.glob("*.records"))
+        world.ops.refused(f"conclave backup take --to {self.place}")
+        self.assertGreater(set(self.place.glob("*.records")), before)
+
+    @slow
     def test_the_planner_uses_her_kept_share_and_the_first_attend_forgets_the_old_nodes(self):
         world = self.begin(1)
         alice, bob = world.alice, world.bob

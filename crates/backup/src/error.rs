@@ -77,7 +77,8 @@ pub enum BackupError {
     #[error(
         "{0} is encrypted for another identity, and none of the repository's .identity files is for yours. Each rekey gives the \
          custodians new identities, so you need one from the time of this backup: give --identity a file identity.txt.SET of any \
-         custodian. If this is a copy of a repository, check that it has all .identity files"
+         custodian. Put their present identity into the same file, because the later records need it. If this is a copy of a repository, \
+         check that it has all .identity files"
     )]
     NoOwnIdentityFile(String),
     #[error(

@@ -228,6 +228,22 @@ fn the_wrong_context_is_refused() {
 }
 
 #[test]
+fn output_into_the_input_file_is_refused() {
+    let world = World::new();
+    let path = world.path("in");
+    fs::write(&path, "x").unwrap();
+    for line in ["encrypt a/b --in in", "encrypt a/b"] {
+        let appended = fs::File::options().append(true).open(&path).unwrap();
+        let mut command = world.command(line);
+        command
+            .stdin(fs::File::open(&path).unwrap())
+            .stdout(appended);
+        assert_eq!(command.output().unwrap().status.code(), Some(2), "{line}");
+        assert_eq!(fs::read(&path).unwrap(), b"x");
+    }
+}
+
+#[test]
 fn a_stranger_is_told_so_at_once() {
     let world = World::new();
     fs::write(world.path("in"), "x").unwrap();

@@ -17,6 +17,17 @@ def hand_back(region: Site, home: Site) -> None:
     region.vote(f"region hand-back {home('region status')['regions'][0]['hand_back_fingerprint']}")
 
 
+def take_authority(home: Site) -> None:
+    (home.folder / "passphrase").write_text("correct horse battery")
+    (home.folder / "passphrase").chmod(0o600)
+    home.variables |= {"HOME": str(home.folder), "CONCLAVE_PASSPHRASE_FILE": "passphrase"}
+    home("authority import --key ca.key --certificate app.pem --certificate admin.pem")
+    config = home.folder / "node1.toml"
+    config.write_text(config.read_text().replace("[tls]", "[tls]\nmanaged = true"))
+    home("cluster reload")
+    home("authority admit")
+
+
 class Case(unittest.TestCase):
     def setUp(self):
         self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
@@ -184,14 +195,7 @@ class Stopping(Case):
     def test_the_authority_reports_no_revocation_that_a_region_may_lack(self):
         home = self.start_home()
         region = self.region_of(home, "eu", "1h")
-        (home.folder / "passphrase").write_text("correct horse battery")
-        (home.folder / "passphrase").chmod(0o600)
-        home.variables |= {"HOME": str(home.folder), "CONCLAVE_PASSPHRASE_FILE": "passphrase"}
-        home("authority import --key ca.key --certificate app.pem --certificate admin.pem")
-        config = home.folder / "node1.toml"
-        config.write_text(config.read_text().replace("[tls]", "[tls]\nmanaged = true"))
-        home("cluster reload")
-        home("authority admit")
+        take_authority(home)
         ciphertext = self.encrypt(region, home)
         region.cut_off(home)
         for _ in range(2):

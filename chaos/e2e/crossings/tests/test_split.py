@@ -2,7 +2,7 @@
 
 from harness import run, slow, until
 from sites import Site
-from test_lost_home import KEY, Case
+from test_lost_home import KEY, Case, take_authority
 
 
 def as_custodian(line: str, who: str) -> tuple[str, str]:
@@ -21,6 +21,14 @@ class Split(Case):
         twin.follow(home)
         twin.vote("region take-over")
         return twin
+
+    @slow
+    def test_the_authority_of_a_fenced_home_reports_no_revocation(self):
+        self.split()
+        home = self.start("home")
+        until(home.is_fenced)
+        take_authority(home)
+        self.assertIn("home may still accept them", home.refusal("authority revoke app --timeout 5s"))
 
     @slow
     def test_each_step_to_the_merge_says_what_waits(self):

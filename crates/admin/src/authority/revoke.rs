@@ -149,11 +149,11 @@ async fn go_on_without_rule(
         return Err(error);
     } else if ledger.is_recovering() {
         "certificates of the lost authority work until `conclave authority recover` ends"
-    } else if is_standby(context).await {
-        // Home and its regions accept the standby's certificates, and the standby cannot wait until they have its list.
+    } else if is_standby_or_fenced(context).await {
+        // Home and its regions accept this site's certificates, and this site cannot wait until they have its list.
         return Err(Error::Nodes {
             problem: format!(
-                "this standby has revoked the keys {}, but home may still accept them, because no rule was added: {error}",
+                "this site has revoked the keys {}, but home may still accept them, because no rule was added: {error}",
                 Vec::from_iter(keys_of(revoked)).join(", ")
             ),
             remedy: "at home, run `conclave access revoke KEY` for each",
@@ -166,11 +166,13 @@ async fn go_on_without_rule(
     Ok(())
 }
 
-async fn is_standby(context: Context<'_>) -> bool {
+async fn is_standby_or_fenced(context: Context<'_>) -> bool {
     let Ok(client) = context.client() else {
         return false;
     };
-    let regions = client.get_regions(v1::GetRegionsRequest {}).await;
-    let pair = regions.ok().and_then(|regions| regions.pair);
-    pair.is_some_and(|pair| pair.state() == v1::PairState::Paired && !pair.is_home)
+    let Ok(regions) = client.get_regions(v1::GetRegionsRequest {}).await else {
+        return false;
+    };
+    let is_standby = |pair: v1::Pair| pair.state() == v1::PairState::Paired && !pair.is_home;
+    regions.pair.is_some_and(is_standby) || regions.home.is_some_and(|home| home.has_fenced)
 }

@@ -54,7 +54,19 @@ async fn once(job: &Job, records: &Records) -> Result<(), Error> {
     if let Some(path) = &job.options.out {
         return job.deposit_file(path).await;
     }
-    let newest = job.deposit(&*job.look(false).await?, Kind::Regular).await?;
+    let view = job.look(false).await?;
+    let newest = match job.deposit(&view, Kind::Regular).await {
+        Ok(newest) => newest,
+        Err(error) => {
+            // A cluster that gives no backup, as in a rekey, still has records that a restore needs.
+            if let Err(unsaved) = records.save(job, &view).await {
+                job.host.dialog().warn(&format!(
+                    "the later records are not saved either: {unsaved}"
+                ));
+            }
+            return Err(error);
+        }
+    };
     // The shares may have changed meanwhile, and the new custodians need their `.identity` files.
     let view = job.look(false).await?;
     let kept = job.keep_checkpoint(Some(&newest.manifest)).await;

@@ -13,6 +13,7 @@ use crate::terminal::TerminalText;
 use clap::Args;
 use conclave_client::{ClientError, Context};
 use conclave_input::encoded::{Decoder, STREAM_START_BYTES, from_base64};
+use rustix::fs::FileType;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
@@ -87,11 +88,31 @@ impl Files {
         let out = self.out.as_deref();
         out.filter(|it| *it != Path::new(files::STANDARD_STREAM))
     }
+
+    /// Whether the shell has sent standard output to the input file. After `>`, the file is empty, and after `>>` it never ends.
+    fn is_input_overwritten(&self) -> bool {
+        let input = match self.input.as_deref() {
+            Some(path) if path.exists() => rustix::fs::stat(path),
+            _ => rustix::fs::fstat(io::stdin()),
+        };
+        let (Ok(input), Ok(output)) = (input, rustix::fs::fstat(io::stdout())) else {
+            return false;
+        };
+        self.out().is_none()
+            && FileType::from_raw_mode(input.st_mode).is_file()
+            && (input.st_dev, input.st_ino) == (output.st_dev, output.st_ino)
+    }
 }
 
 /// Encrypts input of any size.
 pub(crate) async fn encrypt(args: EncryptArgs, session: &Session) -> Result<(), CliError> {
     let context = context(args.files.context.clone())?;
+    if args.files.is_input_overwritten() {
+        return Err(CliError::Usage {
+            problem: "standard output is the input file".to_owned(),
+            remedy: "use --out, which replaces a file only at the end. If you used `>`, the shell has already emptied the file",
+        });
+    }
     let client = session.client()?;
     let mut destination = Destination::public(args.files.out(), args.base64, session.output)?;
     let input = open(args.files.input.as_deref(), session)?;

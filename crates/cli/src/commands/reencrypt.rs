@@ -19,8 +19,10 @@ Examples:
       --context order=17 --to-context year=2030
 
 The plaintext does not leave the cluster. A ciphertext of more than 32 KiB contains a data key
-that is bound to all of its bytes: for such a ciphertext, use `conclave decrypt … | conclave
-encrypt …`.";
+that is bound to all of its bytes. Decrypt it, and encrypt it into a new file. Replace the old
+file only if both commands have succeeded, because `encrypt` cannot see that `decrypt` has failed:
+  set -o pipefail
+  conclave decrypt --in disk.enc | conclave encrypt home/backup --out disk.new && mv disk.new disk.enc";
 
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
@@ -72,7 +74,7 @@ async fn read(path: Option<&Path>, base64: bool, session: &Session) -> Result<Ve
             problem:
                 "this ciphertext was encrypted in parts, under a data key bound to all of them"
                     .to_owned(),
-            remedy: "re-encrypt it with `conclave decrypt … | conclave encrypt …`",
+            remedy: "decrypt it, and encrypt it into a new file. `conclave reencrypt --help` has the commands",
         });
     }
     if ciphertext.len() > max {

@@ -102,9 +102,9 @@ class Batches(ClusterCase):
         self.assertEqual(wire.uses, ["BatchEncrypt"])
         self.assertEqual([it.name for it in self.admin.list_keys("many/people/")], sorted(keys))
 
-    def test_an_erasure_reaches_the_key_that_a_merge_has_put_below_the_name(self) -> None:
+    def test_an_erasure_reaches_the_key_that_a_merge_has_renamed(self) -> None:
         name = self.admin.create_key(person_key("many/twins", "ann")).name
-        twin = self.admin.create_key(f"{name}/released/{'1' * 32}").name
+        twin = self.admin.create_key(f"many/released/{hashlib.sha256(name.encode()).hexdigest()[:32]}/{'1' * 32}").name
         self.assertEqual(self.admin.erase(name).state, "scheduled")
         self.assertEqual(self.admin.get_key(twin).state, v1.KEY_STATE_DESTROY_SCHEDULED)
 

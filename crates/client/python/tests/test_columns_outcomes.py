@@ -4,12 +4,14 @@ import hashlib
 from collections.abc import Iterable
 from contextlib import AbstractContextManager, ExitStack, nullcontext
 from dataclasses import replace
-from datetime import date, datetime
+from datetime import date, datetime, timezone
 from decimal import Decimal
+from enum import Enum
 from typing import Any
 from unittest import mock
 from uuid import UUID, uuid4
 
+import sqlalchemy
 from cluster import ClusterCase
 from columns import postgres_url
 from sqlalchemy import FetchedValue, ForeignKey, Integer, String, Uuid, create_engine, insert, select, text
@@ -27,6 +29,21 @@ class OldNodeClient(Client):
 
     def mac_many(self, items: Iterable[Item]) -> Any:
         return super().mac_many([replace(item, all_versions=False) for item in items])
+
+
+class Grade(Enum):
+    A = "B"
+    B = "C"
+
+
+class UtcTime(sqlalchemy.TypeDecorator[datetime]):
+    impl, cache_ok = sqlalchemy.DateTime, True
+
+    def process_bind_param(self, value: Any, dialect: object) -> Any:
+        return value.astimezone(timezone.utc).replace(tzinfo=None)
+
+    def process_result_value(self, value: Any, dialect: object) -> Any:
+        return value.replace(tzinfo=timezone.utc)
 
 
 class OutcomeCase(ClusterCase):
@@ -148,6 +165,31 @@ class Writes(OutcomeCase):
             User = self.replacing(sql_type, plain, kind)
             self.assertRaisesRegex(ColumnError, "stays in the plain column", self.move, User)
             self.assertEqual(self.sql("SELECT count(old), count(email) FROM users"), [(1, 0)])
+
+    def test_a_migration_keeps_what_the_old_type_has_read(self) -> None:
+        by_value = sqlalchemy.Enum(Grade, native_enum=False, values_callable=lambda kind: [it.value for it in kind])
+        cases: list[tuple[Any, Any]] = [
+            (UtcTime(), datetime(2030, 1, 2, 3, tzinfo=timezone.utc)),
+            (Uuid(as_uuid=False), str(uuid4())),
+            (by_value, Grade.A),
+            (sqlalchemy.JSON(), {"a": 1}),
+            (sqlalchemy.PickleType(), [1]),
+        ]
+        for old, value in cases:
+            with self.subTest(type(old).__name__):
+                self.sql("DROP TABLE IF EXISTS users")
+                search = None if isinstance(value, dict | list) else self.index
+                User = self.model(type=type(value), replaces=sqlalchemy.column("old", old), search=search)
+                with self.world.engine.begin() as connection:
+                    users = sqlalchemy.table("users", sqlalchemy.column("id"), sqlalchemy.column("old", old))
+                    connection.execute(insert(users), {"id": 1, "old": value})
+                found = [User.email == value] if search else []
+                steps = self.emails(User, *found), self.move(User), self.emails(User, *found)
+                self.assertEqual(steps, ([value], 1, [value]))
+                self.assertEqual(self.sql("SELECT count(old) FROM users"), [(0,)])
+
+    def test_a_text_that_can_mean_two_members_stays(self) -> None:
+        self.assertRaisesRegex(ColumnError, "the old type", self.move, self.replacing("TEXT", "'B'", Grade))
 
     def test_a_move_to_another_primary_key_keeps_each_digit(self) -> None:
         User = self.replacing("JSON", "'[12345678901234567.89]'", list)

@@ -2,6 +2,7 @@
 
 import copy
 import pickle
+from datetime import datetime
 from typing import Annotated, Any
 from unittest import mock
 
@@ -64,6 +65,14 @@ class Annotations(OutcomeCase):
                 __tablename__ = "annotated"
                 id: int | None = sqlmodel.Field(default=None, primary_key=True)
                 email: field | None = None
+
+    def test_a_time_of_sqlmodel_needs_its_old_type(self) -> None:
+        self.addCleanup(lambda: sqlmodel.SQLModel.metadata.remove(sqlmodel.SQLModel.metadata.tables["visit"]))
+        with self.assertRaisesRegex(ColumnError, "give its type"):
+
+            class Visit(sqlmodel.SQLModel, table=True):
+                id: int = sqlmodel.Field(primary_key=True)
+                at: datetime = sqlmodel.Field(sa_column=encrypted("a/k", type=datetime, replaces="old").column)
 
     def test_so_is_a_field_of_sqlmodel_that_a_subclass_repeats(self) -> None:
         class Mixin(sqlmodel.SQLModel):

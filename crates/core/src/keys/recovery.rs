@@ -110,12 +110,13 @@ impl Keys {
         self.put_data_key(shared, id, data_key);
     }
 
-    /// Takes back the step that has made a data key COMPROMISED or DEACTIVATED, or will do so. Its other dates then decide its state.
+    /// Takes back the step that has made a data key COMPROMISED or DEACTIVATED, or will do so. Its other dates may then take it beyond `to`.
     pub(crate) fn recover_data_key_state(
         &mut self,
         shared: &mut Shared,
         entry: Entry,
-        (id, from): (DataKeyId, KeyState),
+        id: DataKeyId,
+        (from, to): (KeyState, KeyState),
     ) -> Option<()> {
         let mut data_key = self.data_key(id)?.clone();
         let mut life = *data_key.life()?;
@@ -125,7 +126,7 @@ impl Keys {
             life.deactivate_at = None;
         }
         if life.compromised_at.is_none() {
-            life.reached = KeyState::PreActive;
+            life.reached = to;
         }
         (life.reached, life.changed_at) = (life.state(entry.time), Some(entry.time));
         (data_key.later, data_key.revision) = (DataKeyFields::with(Some(life)), entry.revision);

@@ -14,6 +14,7 @@ use crate::refusal::{NameRefusal, Refusal};
 use crate::rows::Table;
 use crate::shared::Shared;
 use conclave_record::{AuditRecord, released_name};
+use conclave_types::sha256;
 use std::collections::BTreeMap;
 
 /// The keys that a caller has named by their ids, with the names that a node has found for them.
@@ -102,11 +103,14 @@ impl Keys {
     }
 }
 
-/// For a key of another site whose name is taken here. A person's second key stays below their name, where an erasure finds it.
+/// For a key of another site whose name is taken here. An erasure finds a person's second key by the hash of their key's name.
 pub(crate) fn name_after_merge(name: &KeyName, id: KeyId) -> KeyName {
-    let below = KeyName::new(&format!("{name}/released/{}", hex::encode(id.as_bytes())));
-    let below = below.ok().filter(|_| is_person_key(name));
-    below.unwrap_or_else(|| name_after_release(name, id))
+    if !is_person_key(name) {
+        return name_after_release(name, id);
+    }
+    let below = released_name(name.as_str(), &sha256(name.as_str().as_bytes())[..16]);
+    KeyName::new(&format!("{below}/{}", hex::encode(id.as_bytes())))
+        .expect("a keyring, a hash and an id fit into a name")
 }
 
 pub(crate) fn name_after_release(name: &KeyName, id: KeyId) -> KeyName {

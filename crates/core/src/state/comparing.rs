@@ -4,7 +4,7 @@ use super::State;
 use super::splits::NO_COPY;
 use crate::codec::{self, Later};
 use crate::context::Labels;
-use crate::ids::{DataKeyId, KeyId, Revision};
+use crate::ids::{DataKeyId, KeyId, Revision, TimeMs};
 use crate::keys::Key;
 use crate::lifecycle::KeyState;
 use crate::limits::STATES_PAGE_BYTES;
@@ -114,6 +114,7 @@ impl State {
             until: None,
             rules: BTreeMap::new(),
             keys: BTreeMap::new(),
+            key_sets: BTreeMap::new(),
         };
         let mut bytes = 0_usize;
         for (rule, states) in all.into_iter().filter(|(it, _)| Some(*it) >= from) {
@@ -127,11 +128,23 @@ impl State {
                 break;
             }
             let key = self.key_named_in(rule);
-            bytes = bytes.saturating_add(codec::encoded_bytes(&(rule, states, &key)));
+            let key_set = self.key_set_named_in(rule);
+            bytes = bytes.saturating_add(codec::encoded_bytes(&(rule, states, &key, &key_set)));
+            range.key_sets.extend(key_set);
             range.keys.extend(key);
             range.rules.insert(rule.clone(), states);
         }
         range
+    }
+
+    fn key_set_named_in(&self, rule: &Rule) -> Option<(String, ([u8; 16], TimeMs))> {
+        let Identity::Issuer { url, .. } = rule.identity()? else {
+            return None;
+        };
+        let set = self
+            .logins
+            .key_set(&self.access.followed().key_set_name(url))?;
+        Some((url.clone(), (codec::digest(&set.text), set.refreshed_at)))
     }
 
     fn key_named_in(&self, rule: &Rule) -> Option<(KeyName, KeyId)> {

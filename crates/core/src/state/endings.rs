@@ -62,6 +62,16 @@ impl State {
                 Kept::State(from)
             })
         };
+        // A data key can be registered in a state that none of its dates explains.
+        let undated = || {
+            let life = self
+                .keys
+                .data_key(DataKeyId::from_slice(&record.data_key_id)?)?
+                .life()?;
+            before().filter(|it| {
+                *it != Kept::State(KeyState::Deactivated) || life.deactivate_at.is_none()
+            })
+        };
         let (ending, kept) = match record.known_operation().ok()? {
             Op::CancelKeyDestruction | Op::DestroyKey => {
                 return self.forget_ending(part(Kind::Destruction)?);
@@ -83,8 +93,14 @@ impl State {
                 of_data_key(Kind::DataKeyDeletion)?,
                 Kept::DataKey(deleted.take()?),
             ),
-            Op::MarkDataKeyCompromised => (of_data_key(Kind::DataKeyCompromise)?, Kept::Nothing),
-            Op::DeactivateDataKey => (of_data_key(Kind::DataKeyDeactivation)?, Kept::Nothing),
+            Op::MarkDataKeyCompromised => (
+                of_data_key(Kind::DataKeyCompromise)?,
+                undated().unwrap_or(Kept::Nothing),
+            ),
+            Op::DeactivateDataKey => (
+                of_data_key(Kind::DataKeyDeactivation)?,
+                undated().unwrap_or(Kept::Nothing),
+            ),
             Op::ScheduleForgetting => {
                 let records = record.forgotten_records.iter().copied().map(AuditSequence);
                 (

@@ -256,7 +256,17 @@ impl State {
                 .recover_data_key(&mut self.shared, entry, id, *kept);
             return Some(());
         }
-        (self.keys).recover_data_key_state(&mut self.shared, entry, (id, ending.id.kind.state()?))
+        let to = if let Kept::State(before) = ending.kept {
+            before
+        } else {
+            KeyState::PreActive
+        };
+        (self.keys).recover_data_key_state(
+            &mut self.shared,
+            entry,
+            id,
+            (ending.id.kind.state()?, to),
+        )
     }
 
     /// Otherwise the next tick would deactivate the versions again.

@@ -1,6 +1,7 @@
 //! The versions and the unfinished uploads of a bucket. `object_store` has no calls for them, but signs their addresses.
 
 use super::{Bucket, Connector, bare, explained, wait};
+use crate::names::BACKUP;
 use crate::storage::{File, Hidden, Lock};
 use conclave_core::TimeMs;
 use http::{Method, Response, StatusCode};
@@ -9,7 +10,7 @@ use object_store::path::Path;
 use object_store::signer::{SignedUrlOptions, Signer as _};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::{Duration, UNIX_EPOCH};
 use tokio::runtime::Handle;
@@ -68,6 +69,13 @@ struct Versioning {
     status: Option<String>,
 }
 
+impl Page {
+    fn retain(&mut self, is_kept: impl Fn(&str) -> bool) {
+        self.version.retain(|it| is_kept(&it.key));
+        self.delete_marker.retain(|it| is_kept(&it.key));
+    }
+}
+
 impl Bucket {
     pub(super) fn hidden_versions(&self, start: &str) -> io::Result<Vec<Hidden>> {
         let Some(versions) = self.versions(start)? else {
@@ -81,7 +89,7 @@ impl Bucket {
             .collect())
     }
 
-    /// `SeaweedFS` ends an ordinary list at a page that has only delete markers. Its list of versions is whole.
+    /// `SeaweedFS` ends an ordinary list at a page that has only delete markers. Its list of versions goes on.
     pub(super) fn current_files(&self) -> io::Result<Vec<File>> {
         let versions = self.versions("")?;
         let versions = versions.ok_or_else(|| io::Error::other("the store lists no versions"))?;
@@ -104,8 +112,7 @@ impl Bucket {
     /// Returns each version that has bytes, with the name of its file. `None` if the store does not know the call.
     fn versions(&self, start: &str) -> io::Result<Option<Vec<(String, Version)>>> {
         let prefix = self.key_of(start)?;
-        let query = vec![("versions", String::new()), ("prefix", prefix.clone())];
-        let Some(pages) = self.pages(&query, "ListVersionsResult")? else {
+        let Some(pages) = self.pages_of_versions(&prefix)? else {
             return Ok(None);
         };
         // The versions of each file, and how many of them and of its delete markers claim to be the latest.
@@ -133,6 +140,42 @@ impl Bucket {
             all.extend(versions.into_iter().map(|version| (name.clone(), version)));
         }
         Ok(Some(all))
+    }
+
+    /// `SeaweedFS` comes to a backup after the files whose names begin with its own. If a page ends among these, the next one skips the backup.
+    /// So each such backup gets a list of its own, in which its records are one entry.
+    fn pages_of_versions(&self, prefix: &str) -> io::Result<Option<Vec<Page>>> {
+        let list = |prefix: &str, delimiter: Option<&str>| {
+            let mut query = vec![("versions", String::new()), ("prefix", prefix.to_owned())];
+            query.extend(delimiter.map(|it| ("delimiter", it.to_owned())));
+            self.pages(&query, "ListVersionsResult")
+        };
+        let Some(mut pages) = list(prefix, None)? else {
+            return Ok(None);
+        };
+        let ends = pages
+            .iter()
+            .filter_map(|page| page.next_key_marker.as_ref());
+        let backups = ends.filter_map(|key| {
+            let (start, rest) = key.rsplit_once(BACKUP)?;
+            (!rest.is_empty() && !rest.contains('/')).then(|| format!("{start}{BACKUP}"))
+        });
+        for backup in backups
+            .filter(|key| key.starts_with(prefix))
+            .collect::<BTreeSet<_>>()
+        {
+            let own = list(&backup, Some("-"))?;
+            let own = own
+                .ok_or_else(|| io::Error::other("the store lists no versions of a single file"))?;
+            for page in &mut pages {
+                page.retain(|key| key != backup);
+            }
+            for mut page in own {
+                page.retain(|key| key == backup);
+                pages.push(page);
+            }
+        }
+        Ok(Some(pages))
     }
 
     pub(super) fn unfinished_uploads(&self, start: &str) -> io::Result<Vec<Hidden>> {
@@ -235,7 +278,7 @@ impl Bucket {
                 ));
             }
             let next = [
-                ("key-marker", page.next_key_marker.take()),
+                ("key-marker", page.next_key_marker.clone()),
                 ("version-id-marker", page.next_version_id_marker.take()),
                 ("upload-id-marker", page.next_upload_id_marker.take()),
             ];

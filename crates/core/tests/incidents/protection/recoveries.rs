@@ -5,11 +5,11 @@ use super::{WEEK, all_by, ask, period, protected};
 use crate::incidents::cluster::{
     CUSTODIANS, DAY, HOUR, create, key, rotate, transition, transition_of,
 };
-use crate::incidents::data_key_lives::{is_recorded, registration};
+use crate::incidents::data_key_lives::{change, is_recorded, registration};
 use crate::incidents::restore::{DATA_KEY, deactivate_old_versions};
 use conclave_core::{
-    Change, DataKeyFields, DataKeyId, DataKeyLife, DataKeyUse, KeyId, KeyState, Pairs, TimeMs,
-    Transition,
+    Change, DataKeyFields, DataKeyId, DataKeyLife, DataKeyUse, KeyId, KeyState, LifeStep, Pairs,
+    TimeMs, Transition,
 };
 
 #[test]
@@ -125,20 +125,31 @@ fn no_policy_deactivates_again_what_a_restore_has_brought_back() {
 }
 
 #[test]
-fn a_data_key_that_was_active_without_a_date_is_active_again() {
-    let mut cluster = protected();
+fn a_data_key_returns_to_a_state_that_no_date_explains() {
     let id = DataKeyId([2; 16]);
-    let mut record = registration(&cluster, id, Pairs::default());
-    if let Some(DataKeyUse::Register(new)) = record.data_key.as_deref_mut() {
-        new.later = DataKeyFields::with(Some(DataKeyLife {
-            reached: KeyState::Active,
-            ..DataKeyLife::new(None, None)
-        }));
-    }
-    assert!(is_recorded(&mut cluster, record));
-    delete_data_key(&mut cluster, id);
-    cluster.custodians_decide(all_by("eve"));
+    for (reached, step) in [
+        (KeyState::Active, None),
+        (KeyState::Active, Some(LifeStep::Deactivate(None))),
+        (KeyState::Active, Some(LifeStep::MarkCompromised)),
+        (KeyState::Deactivated, Some(LifeStep::MarkCompromised)),
+    ] {
+        let mut cluster = protected();
+        let mut record = registration(&cluster, id, Pairs::default());
+        if let Some(DataKeyUse::Register(new)) = record.data_key.as_deref_mut() {
+            new.later = DataKeyFields::with(Some(DataKeyLife {
+                reached,
+                ..DataKeyLife::new(None, None)
+            }));
+        }
+        assert!(is_recorded(&mut cluster, record));
+        if step.is_some() {
+            cluster.must("eve", Change::DataKey(change(id, step).into()));
+        } else {
+            delete_data_key(&mut cluster, id);
+        }
+        cluster.custodians_decide(all_by("eve"));
 
-    let life = cluster.state.keys().data_key(id).and_then(|it| it.life());
-    assert_eq!(life.map(|life| life.reached), Some(KeyState::Active));
+        let life = cluster.state.keys().data_key(id).and_then(|it| it.life());
+        assert_eq!(life.map(|life| life.reached), Some(reached), "{step:?}");
+    }
 }

@@ -113,11 +113,11 @@ fn saved_s3_variables() -> Result<Vec<Variable>> {
 
 /// Sets variables of the job, and keeps the other lines of its file.
 fn set(variables: &[Variable]) -> Result<()> {
+    let is_set = |name: &str| variables.iter().any(|variable| variable.name == name);
     let is_replaced = |line: &str| {
-        let name = line.trim_start().split('=').next();
-        variables
-            .iter()
-            .any(|variable| name == Some(&variable.name))
+        let name = line.trim_start().split('=').next().unwrap_or_default();
+        // A token works only with the key that it came with.
+        is_set(name) || (name == "AWS_SESSION_TOKEN" && is_set("AWS_ACCESS_KEY_ID"))
     };
     let before = files::read(VARIABLES)?;
     let kept = before.lines().filter(|line| !is_replaced(line));

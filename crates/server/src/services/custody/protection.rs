@@ -37,7 +37,7 @@ impl NodeContext {
             open.sort_by_key(|(_, request)| request.signatures.is_empty());
             open.truncate(REQUESTS_LISTED_MAX);
             let keyrings = periods.keyrings_ms.iter();
-            wire::ProtectionStatus {
+            let status = wire::ProtectionStatus {
                 period_ms: periods.cluster_ms,
                 keyring_periods_ms: keyrings.map(|(name, ms)| (name.to_string(), *ms)).collect(),
                 endings: (endings.newest().into_iter().flatten())
@@ -45,10 +45,19 @@ impl NodeContext {
                     .map(|it| ending(it, is_name_taken(state, it)))
                     .collect(),
                 ending_count: endings.groups().map(|(_, count, _)| count as u64).sum(),
-                requests: open.into_iter().map(|open| request(state, open)).collect(),
-            }
+                requests: Vec::new(),
+            };
+            let open = open.into_iter().map(|(id, it)| (id, it.clone()));
+            (status, open.collect::<Vec<_>>())
         };
-        parallel::long(&caller.asker(), || replica.with_state(status)).await
+        let read = || {
+            let (mut status, open) = replica.with_state(status);
+            // Each request walks all endings, so entries are applied in between.
+            let shown = |(id, it): &(_, _)| replica.with_state(|state| request(state, (*id, it)));
+            status.requests = open.iter().map(shown).collect();
+            status
+        };
+        parallel::long(&caller.asker(), read).await
     }
 
     pub(super) async fn set_protection_period(

@@ -115,6 +115,32 @@ async fn a_require_rule_comes_with_its_enrolments() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_merge_names_an_issuer_whose_keys_only_the_old_home_has_refreshed() {
+    const ISSUER: &str = "https://login.example.com";
+    let refresh = async |site: &World, id: &str| {
+        let x = "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo";
+        let request = wire::RefreshIssuerRequest {
+            issuer: ISSUER.to_owned(),
+            key_set: format!(
+                r#"{{"keys":[{{"kty":"OKP","crv":"Ed25519","kid":"{id}","x":"{x}"}}]}}"#
+            ),
+            ..Default::default()
+        };
+        site.access("admin").refresh_issuer(request).await.unwrap();
+    };
+    let (mut main, mut eu) = paired_sites().await;
+    main.add_rule("allow admin refresh on *").await;
+    main.add_rule(&format!("issuer {ISSUER} for kms")).await;
+    refresh(&main, "old").await;
+    lose_standby(&main, &mut eu).await;
+    refresh(&main, "new").await;
+    lose_home(&mut main, &mut eu).await;
+
+    let shown = come_back(&mut main, &eu).await;
+    assert_lists(&shown, &format!("issuer {ISSUER}"), "newer keys");
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_replaced_key_of_an_approver_stays_removed() {
     let (mut main, mut eu) = paired_sites().await;
     require_approvals(&main).await;
@@ -245,8 +271,8 @@ async fn a_version_below_the_minimum_of_vault_comes_back_disabled() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_second_key_of_a_person_stays_below_their_name_and_an_erasure_stops_both() {
-    let person = format!("demo/people/{}", "a".repeat(32));
+async fn the_second_key_of_a_person_has_the_hash_of_their_name_and_an_erasure_stops_both() {
+    let person = format!("demo/b/c/d/e/f/people/{}", "a".repeat(32));
     let (mut main, mut eu) = paired_sites().await;
     lose_standby(&main, &mut eu).await;
     create(&main, &person).await;
@@ -261,7 +287,8 @@ async fn the_second_key_of_a_person_stays_below_their_name_and_an_erasure_stops_
         "erase them again",
     );
     assert_eq!(state_of(&eu, &person).await, KeyState::Disabled);
-    let second = format!("{person}/released/{id}");
+    let hash = hex::encode(&conclave_core::sha256(person.as_bytes())[..16]);
+    let second = format!("demo/released/{hash}/{id}");
     assert_eq!(state_of(&eu, &second).await, KeyState::DestroyScheduled);
 }
 

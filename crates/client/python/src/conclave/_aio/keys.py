@@ -4,6 +4,7 @@ import re
 from collections.abc import AsyncIterator, Iterable
 from contextlib import suppress
 from datetime import timedelta, timezone
+from hashlib import sha256
 
 from grpc import StatusCode
 
@@ -141,7 +142,8 @@ class _Keys(_Base):
 
         After a takeover or a restore, a site that has not returned may have a key that this one lacks. For a missing
         key, the call then raises `FailedPrecondition` with `REGION_STATE`, also with `create`. If both sites had made a
-        key for this person, the call erases both. The second has its own name and certificate: `NAME/released/ID`.
+        key for this person, the call erases both. The second has its own certificate, and the name
+        `KEYRING/released/HASH/ID`, with 32 digits of the SHA-256 of the first name.
         """
         # For a key that is stopped or gone, home waits for the regions, as for a change. A region would not wait.
         home, request = services.KeyService(self._caller.without_regions()), v1.GetKeyRequest(name=name)
@@ -172,11 +174,12 @@ class _Keys(_Base):
         return Erasure(key.name, "destroyed", at, await self.get_destruction_certificate(name))
 
     async def _twins(self, home: services.KeyService, name: str) -> list[v1.Key]:
-        """If two sites have each made a key for one person, their merge has put the second one below the name."""
+        """If two sites have each made a key for one person, their merge has renamed the second one."""
         if not _PERSON_KEY.fullmatch(name):
             return []
+        prefix = f"{name.partition('/')[0]}/released/{sha256(name.encode()).hexdigest()[:32]}/"
         try:
-            return list((await home.list_keys(v1.ListKeysRequest(prefix=f"{name}/released/"))).keys)
+            return list((await home.list_keys(v1.ListKeysRequest(prefix=prefix))).keys)
         except PermissionDenied:
             return []  # The caller has rights on this one key only.
 

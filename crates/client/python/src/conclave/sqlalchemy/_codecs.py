@@ -107,8 +107,9 @@ def _enum(kind: type[Enum]) -> Codec:
     def decode(name: bytes) -> Enum:
         return kind[name.decode()]
 
-    # SQLAlchemy stores names, or with `values_callable` values.
-    members = {str(member.value): member for member in kind} | dict(kind.__members__)
+    # SQLAlchemy stores names, or with `values_callable` values. A text that can mean two members means none.
+    by_name, by_value = dict(kind.__members__), {str(member.value): member for member in kind}
+    members = {text: member for text, member in (by_value | by_name).items() if by_value.get(text, member) is member}
     return Codec(_of(kind), encode, decode, encode, lambda: types.Enum(kind), lambda raw: members[str(raw)], members)
 
 

@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple, final
 from sqlalchemy import Column
 from sqlalchemy.exc import DontWrapMixin
 from sqlalchemy.orm import Mapper
+from sqlalchemy.types import TypeEngine
 
 from conclave._items import PERSON_DIGITS, Item, id_text, person_key
 from conclave.errors import ConclaveError
@@ -65,6 +66,7 @@ class Declaration:
     unique: bool
     kind: type
     replaces: str | None
+    replaced_type: TypeEngine[Any] | None
     bound_to: tuple[str | None, ...] | None
     previous: Binding | None
     movable: bool

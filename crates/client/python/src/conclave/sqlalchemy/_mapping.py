@@ -1,12 +1,14 @@
 """`encrypted`, and the listeners that connect its columns to SQLAlchemy."""
 
 from copy import copy
+from datetime import datetime
 from functools import partial
 from typing import Any
 from weakref import WeakKeyDictionary, WeakSet
 
-from sqlalchemy import Column, LargeBinary, Table, event
+from sqlalchemy import Column, ColumnClause, LargeBinary, Table, event
 from sqlalchemy.orm import MappedColumn, Mapper, Session, mapped_column
+from sqlalchemy.types import NullType
 
 from conclave import _erasure
 from conclave.sqlalchemy import (
@@ -40,7 +42,7 @@ def encrypted(
     search: str | None = None,
     unique: bool = False,
     type: type = str,
-    replaces: str | None = None,
+    replaces: str | ColumnClause[Any] | None = None,
     bound_to: tuple[str, str] | tuple[str | None, str, str] | None = None,
     previous: Binding | None = None,
     movable: bool = False,
@@ -58,7 +60,8 @@ def encrypted(
         unique: Makes the blind index unique, for each tenant.
         type: `str`, `bytes`, `int`, `float`, `bool`, `Decimal`, `date`, `datetime`, `UUID`, a class of `Enum`, or for
             JSON `dict` or `list`.
-        replaces: A plain column whose values count until `encrypt_column` has moved them.
+        replaces: A plain column whose values count until `encrypt_column` has moved them. If its type converts values,
+            name that too: `column("seen", UTCDateTime())`.
         bound_to: After a table or column was renamed: the first names of both, which then count for ever. A third name
             before them is the schema, or `None` to bind no schema.
         previous: What the values were bound to before the model changed. They count until `encrypt_column` has run,
@@ -81,8 +84,10 @@ def encrypted(
     if unique and not search:
         raise ColumnError("only a blind index can be unique: give encrypted() a key in `search`")
     column_type = Encrypted()
-    column_type.declared = Declaration(key, person, search, unique, type, replaces, bound_to, previous, movable)
-    if replaces:
+    plain, plain_type = (replaces.name, replaces.type) if isinstance(replaces, ColumnClause) else (replaces, NullType())
+    old = None if isinstance(plain_type, NullType) else plain_type
+    column_type.declared = Declaration(key, person, search, unique, type, plain, old, bound_to, previous, movable)
+    if plain:
         options["nullable"] = True
     return mapped_column(column_type, **options)
 
@@ -133,7 +138,12 @@ def _field(mapper: Mapper[Any], attribute: str, column: Column[Any], declared: D
     if field.index:
         added.append(Column(field.index, LargeBinary, index=True, unique=declared.unique))
     if field.plain:
-        added.append(Column(declared.replaces, Plain(field.codec), key=field.plain))
+        if declared.kind is datetime and not declared.replaced_type and hasattr(mapper.class_, "__pydantic_fields__"):
+            raise ColumnError(
+                f"{field} replaces a time, whose zone SQLModel may have added at each read: "
+                f"give its type, as in `replaces=column({declared.replaces!r}, OldModel.__table__.c[…].type)`"
+            )
+        added.append(Column(declared.replaces, Plain(field.codec, declared.replaced_type), key=field.plain))
     for new in added:
         if any(new.name == it.name or new.key == it.key for it in table.columns):
             raise ColumnError(f"{field} adds the column `{new.name}` itself: give the model's column another `name`")

@@ -257,7 +257,8 @@ class _Table:
         if not (field.codec.accepts(value) and _is_same(field.codec.decode(field.encode(value)), value)):
             raise ColumnError(
                 f"{cell} is a {type(value).__name__} that would change as {field.declared.kind.__name__}, so it stays "
-                "in the plain column: give encrypted() a `type` that holds it, or correct the row"
+                "in the plain column: give encrypted() a `type` that holds it, give `replaces` the old type, "
+                "or correct the row"
             )
 
     def _cell(self, row: Row) -> Cell:

@@ -5,7 +5,7 @@ import re
 from collections.abc import Mapping
 from decimal import Decimal
 
-from sqlalchemy import Text, cast, func, text
+from sqlalchemy import JSON, Text, cast, func, text
 
 from conclave.sqlalchemy._field import Cell, ColumnError, Field, Row
 from conclave.sqlalchemy._model import Identity, Model, among, parts
@@ -29,6 +29,8 @@ def check(source: Source, field: Field, rows: Mapping[Identity, Row]) -> None:
 def check_json(source: Source, field: Field, rows: Mapping[Identity, Row]) -> None:
     """Drivers read JSON's numbers as floats, which may have fewer digits than the database."""
     if not field.plain or field.declared.kind not in (dict, list):
+        return
+    if not isinstance(field.declared.replaced_type, JSON | None):
         return
     model = Model.of(field)
     query = model.select().with_only_columns(*model.mapper.primary_key, cast(model.column(field.plain), Text))

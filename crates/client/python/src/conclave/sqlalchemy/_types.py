@@ -21,7 +21,7 @@ from sqlalchemy import (
 from sqlalchemy.sql import operators
 from sqlalchemy.sql.expression import BinaryExpression
 from sqlalchemy.sql.lambdas import PyWrapper
-from sqlalchemy.types import Boolean, NullType, Text
+from sqlalchemy.types import Boolean, NullType, Text, TypeEngine
 
 from conclave.sqlalchemy import _codecs
 from conclave.sqlalchemy._field import ColumnError, Declaration, Field
@@ -84,15 +84,18 @@ ENTRIES: ContextVar[Mapping[Search, list[bytes]]] = ContextVar("conclave.sqlalch
 
 
 class Plain(TypeDecorator[Any]):
-    """The type of a column that is being replaced. SQLAlchemy's own types would round or cut what does not fit."""
+    """The type of a column that is being replaced. Without `old`, it reads what the driver returns.
+
+    A type that is guessed from the codec would round or cut what does not fit.
+    """
 
     # See `Encrypted`.
     __module__ = "sqlalchemy.types"
     impl = NullType
     cache_ok = True
 
-    def __init__(self, codec: _codecs.Codec) -> None:
-        self.codec, self.impl = codec, codec.plain_type()  # type: ignore[assignment]
+    def __init__(self, codec: _codecs.Codec, old: TypeEngine[Any] | None) -> None:
+        self.codec, self.old, self.impl = codec, old, old or codec.plain_type()  # type: ignore[assignment]
 
     def __repr__(self) -> str:
         return repr(self.impl)
@@ -102,7 +105,16 @@ class Plain(TypeDecorator[Any]):
         """Tells Alembic that the type is unknown. It would otherwise convert the column, and so change its values."""
         return NullType
 
-    def result_processor(self, dialect: Dialect, coltype: object) -> Any:
+    def bind_processor(self, dialect: Dialect) -> Any:
+        """`None` must clear the column, whatever the old type makes of it."""
+        process = super().bind_processor(dialect)
+        return process and (lambda value: None if value is None else process(value))
+
+    def result_processor(self, dialect: Dialect, coltype: Any) -> Any:
+        if self.old:
+            process = super().result_processor(dialect, coltype)
+            return process and (lambda raw: None if raw is None else process(raw))
+
         def convert(raw: object) -> object:
             with suppress(*_codecs.FAILURES):
                 return None if raw is None else self.codec.from_plain(raw)
@@ -206,7 +218,7 @@ def beside(column: Any, name: str) -> ColumnElement[Any]:
 
 def plain_among(target: Field, plain: Any, values: Sequence[object]) -> ColumnElement[bool]:
     """Searches the column that is being replaced."""
-    if spellings := target.codec.plain_spellings:
+    if not target.declared.replaced_type and (spellings := target.codec.plain_spellings):
         return cast(plain, Text).in_([text for text, value in spellings.items() if value in values])
     found: ColumnElement[bool] = plain.in_(values)
     return found
