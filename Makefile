@@ -149,9 +149,10 @@ lint: prerequisites format clippy ## Format, clippy, the linters of the scripts,
 	@$(STEP) layers .ci/layers
 	@$(STEP) light-client .ci/light-client
 
-rolling-upgrade: prerequisites node ## Upgrades a cluster, and a home with its region, under load from the last release. Needs root.
+rolling-upgrade: prerequisites node ## Upgrades a cluster, a pair, and a home with its region, under load from old releases. Needs root.
 	old=$$(chaos/releases/build); cluster/debian/rolling-upgrade.sh "$$old" $(PROGRAMS)
-	old=$$(chaos/releases/build 0.2.0); OLD_PROGRAMS=$$old CONCLAVE_BIN_DIR=$(PROGRAMS) chaos/harness/run releases rolling
+	old=$$(chaos/releases/build 0.3.0); OLD_PROGRAMS=$$old CONCLAVE_BIN_DIR=$(PROGRAMS) chaos/harness/run releases rolling.PairFrom030
+	old=$$(chaos/releases/build 0.2.0); OLD_PROGRAMS=$$old CONCLAVE_BIN_DIR=$(PROGRAMS) chaos/harness/run releases rolling.RegionFrom020
 
 mixed-regions: prerequisites node ## Mixes regions of 0.2.0 with this version, and upgrades a pair of 0.3.0 during a takeover.
 	old=$$(chaos/releases/build 0.2.0); OLD_PROGRAMS=$$old CONCLAVE_BIN_DIR=$(PROGRAMS) ALL_TESTS=yes chaos/harness/run releases test_mixed

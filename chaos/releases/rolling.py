@@ -1,6 +1,6 @@
-"""Upgrades a home and its region from 0.2.0, node by node and under load, as docs/operate/upgrade.md says.
+"""Upgrades a home and its region from 0.2.0, and a pair from 0.3.0, node by node and under load, as docs/operate/upgrade.md says.
 
-`make rolling-upgrade` builds this release, names its programs in OLD_PROGRAMS, and runs this test.
+`make rolling-upgrade` builds each release, names its programs in OLD_PROGRAMS, and runs its class.
 """
 
 import os
@@ -58,7 +58,11 @@ class Site:
         self.unseal()
 
     def raise_level(self) -> None:
+        """Raises it by one."""
         until(lambda: self.cli.attempt(self.admin("cluster level --raise")).returncode == 0, "the level rises", pause_s=0.5)
+
+    def switch_over(self, to: str) -> None:
+        until(lambda: self.cli.attempt(self.admin(f"region switch-over {to}")).returncode == 0, f"{to} is home", pause_s=0.5)
 
     def require_signatures(self) -> None:
         logs = "".join(it.said for it in self.processes.values())
@@ -85,9 +89,11 @@ class Site:
 
 
 class Rolling(unittest.TestCase):
+    is_pair = False
+
     def setUp(self) -> None:
         folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        with dev_cluster(folder, nodes=len(NODES), regions=1, programs=OLD) as self.old:
+        with dev_cluster(folder, nodes=len(NODES), regions=1, pair=self.is_pair, programs=OLD) as self.old:
             self.ciphertext = self.old.data("encrypt demo/first", MESSAGE)
         self.new = Cluster(folder, self.old.variables | search_path(PROGRAMS))
         self.home, self.region = Site(self.new, "cluster", ""), Site(self.new, "cluster/region1", "region1-")
@@ -98,7 +104,7 @@ class Rolling(unittest.TestCase):
             site.unseal()
         until(lambda: self.old.attempt(f"decrypt {VISITOR}", self.ciphertext).stdout == MESSAGE, "the region serves")
         self.rounds: Counter[str] = Counter()
-        self.home_is_new = threading.Event()
+        self.home_waits_for_the_region = threading.Event()
 
     def use_at_home(self, _number: int) -> None:
         self.assertEqual(self.old.data("decrypt", self.old.data("encrypt demo/first", MESSAGE)), MESSAGE)
@@ -108,7 +114,7 @@ class Rolling(unittest.TestCase):
         self.assertEqual(self.old.data("decrypt", self.old.data(f"encrypt demo/first {VISITOR}", MESSAGE)), MESSAGE)
 
     def create_and_revoke(self, number: int) -> None:
-        waits_for_the_region = self.home_is_new.is_set()
+        waits_for_the_region = self.home_waits_for_the_region.is_set()
         self.old(f"key create demo/new-{number}")
         ciphertext = self.old.data(f"encrypt demo/new-{number}", MESSAGE)
         # A node of 0.2.0 may answer before a region has the new key.
@@ -123,30 +129,62 @@ class Rolling(unittest.TestCase):
             work(self.rounds[work.__name__])
             self.rounds[work.__name__] += 1
 
-    def upgrade(self) -> None:
-        for site in self.home, self.region:
-            site.change(1, PROGRAMS)
-            site.change(1, OLD)
-            for node in NODES:
-                site.change(node, PROGRAMS)
-            self.home_is_new.set()
+    def upgrade_nodes(self, site: Site) -> None:
+        site.change(1, PROGRAMS)
+        site.change(1, OLD)
+        for node in NODES:
+            site.change(node, PROGRAMS)
+
+    def raise_levels(self) -> None:
         self.assertIn(b"region1", self.new.attempt("cluster level --raise").stderr)
         for site in self.region, self.home:
             site.raise_level()
-        for site in self.home, self.region:
-            site.require_signatures()
-            site.rotate_root()
 
-    def test_no_call_of_the_old_command_line_fails(self) -> None:
+    def check_no_call_fails(self, upgrade: Callable[[], None]) -> None:
         enough, works = threading.Event(), (self.use_at_home, self.use_in_the_region, self.create_and_revoke)
         with ThreadPoolExecutor() as threads:
             callers = [threads.submit(self.repeat, it, enough) for it in works]
             try:
-                self.upgrade()
+                upgrade()
             finally:
                 enough.set()
         for caller, work in zip(callers, works, strict=True):
             caller.result()
             work(self.rounds[work.__name__])
-        self.assertEqual([self.new(it.admin("cluster level"))["level"] for it in (self.home, self.region)], [4, 4])
+        self.assertEqual([self.new(it.admin("cluster level"))["level"] for it in (self.home, self.region)], [5, 5])
         print(f"\n{len(self.old.calls)} calls, in these rounds: {dict(self.rounds)}", file=sys.stderr)
+
+
+class RegionFrom020(Rolling):
+    def upgrade(self) -> None:
+        self.upgrade_nodes(self.home)
+        self.home_waits_for_the_region.set()
+        self.upgrade_nodes(self.region)
+        self.raise_levels()
+        for site in self.home, self.region:
+            site.require_signatures()
+            site.rotate_root()
+        self.raise_levels()
+
+    def test_no_call_of_the_old_command_line_fails(self) -> None:
+        self.check_no_call_fails(self.upgrade)
+
+
+class PairFrom030(Rolling):
+    is_pair = True
+
+    def switch_there_and_back(self) -> None:
+        self.home.switch_over("region1")
+        self.region.switch_over("main")
+
+    def upgrade(self) -> None:
+        """The sites also exchange their roles while only one of them is upgraded."""
+        self.upgrade_nodes(self.home)
+        self.switch_there_and_back()
+        self.upgrade_nodes(self.region)
+        self.raise_levels()
+        self.switch_there_and_back()
+
+    def test_no_call_of_the_old_command_line_fails(self) -> None:
+        self.home_waits_for_the_region.set()
+        self.check_no_call_fails(self.upgrade)
