@@ -77,7 +77,7 @@ pub use keys::{
     Destroyed, Destruction, DueRewrap, ExpectedAlias, ExpectedKey, Goal, ImportJob, ImportMethod,
     ImportTarget, Key, KeyFilter, KeyInfo, KeyListing, KeyPage, KeySpec, KeyUpdate, KeyVersion,
     KeyView, Keys, LabelFilter, LifeStep, Loan, NewDataKey, NewImportJob, NewRotation, Origin,
-    Restoration, RewrapPolicy, Rewrapped, Usage, VersionView, Versions,
+    Restoration, RewrapPolicy, Rewrapped, Usage, VersionView, Versions, is_person_key,
 };
 pub use level::{Feature, Level};
 pub use lifecycle::{Direction, KeyState, Life, Transition};

@@ -69,8 +69,8 @@ pub use list::{AliasPage, KeyFilter, KeyListing, KeyPage, LabelFilter};
 #[cfg(feature = "next-level")]
 pub use next_level::SetNote;
 pub use origin::{Loan, Origin, ViewFields};
-pub use release::ResolvedIds;
 pub(crate) use release::name_after_merge;
+pub use release::{ResolvedIds, is_person_key};
 pub use restore::Restoration;
 pub use rewrap::DueRewrap;
 pub use rewrap_policy::RewrapPolicy;

@@ -8,8 +8,8 @@ use crate::audit::Replayed;
 use crate::entry::Entry;
 use crate::ids::{AuditSequence, KeyId};
 use crate::lifecycle::KeyState;
+use crate::limits::PERSON_DIGITS;
 use crate::names::KeyName;
-use crate::protection::is_person_key;
 use crate::refusal::{NameRefusal, Refusal};
 use crate::rows::Table;
 use crate::shared::Shared;
@@ -101,6 +101,16 @@ impl Keys {
         shared.rows.save_history(id, AuditSequence(record.sequence));
         Replayed::done_if(self.release_name(shared, entry, &name).is_ok())
     }
+}
+
+/// Whether the name has the form that clients give to a person's key.
+pub fn is_person_key(name: &KeyName) -> bool {
+    let last = name.as_str().rsplit('/').next().unwrap_or_default();
+    let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+    // Any key can get a name of this form by the release of its own.
+    last.len() == PERSON_DIGITS
+        && last.bytes().all(is_digit)
+        && !name.as_str().contains("/released/")
 }
 
 /// For a key of another site whose name is taken here. An erasure finds a person's second key by the hash of their key's name.

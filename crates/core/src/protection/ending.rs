@@ -2,9 +2,9 @@
 
 use crate::codec::Later;
 use crate::ids::{AuditSequence, DataKeyId, KeyId, TimeMs, VersionNumber};
-use crate::keys::DataKey;
+use crate::keys::{DataKey, is_person_key};
 use crate::lifecycle::KeyState;
-use crate::limits::{ENDING_BYTES, PERSON_DIGITS};
+use crate::limits::ENDING_BYTES;
 use crate::names::{KeyName, PrincipalName};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -191,14 +191,4 @@ pub fn earlier_holders<'a>(endings: impl Iterator<Item = &'a Ending>) -> BTreeSe
     }
     let earlier = holders.values().flat_map(|keys| keys.iter().rev().skip(1));
     earlier.map(|(_, id)| *id).collect()
-}
-
-/// Whether the name has the form that clients give to a person's key.
-pub fn is_person_key(name: &KeyName) -> bool {
-    let last = name.as_str().rsplit('/').next().unwrap_or_default();
-    let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
-    // Any key can get a name of this form by the release of its own.
-    last.len() == PERSON_DIGITS
-        && last.bytes().all(is_digit)
-        && !name.as_str().contains("/released/")
 }

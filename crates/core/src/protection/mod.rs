@@ -8,7 +8,7 @@ mod requests;
 pub use crate::periods::Periods;
 pub use decision::{Decision, Guarded, ProtectionStep, Selection};
 pub(crate) use ending::Kept;
-pub use ending::{Ending, EndingId, EndingKind, earlier_holders, is_person_key};
+pub use ending::{Ending, EndingId, EndingKind, earlier_holders};
 pub use endings::{Endings, Group};
 pub use requests::CustodianRequest;
 pub(crate) use requests::Requests;

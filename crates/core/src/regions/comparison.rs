@@ -51,8 +51,8 @@ pub(crate) struct RuleRange {
     pub(crate) rules: BTreeMap<Rule, (bool, RuleBase)>,
     /// The keys that these rules name, unless they are destroyed.
     pub(crate) keys: BTreeMap<KeyName, KeyId>,
-    /// For the issuers in these rules: the digest of their public keys, and when the site got them.
-    pub(crate) key_sets: BTreeMap<String, ([u8; 16], TimeMs)>,
+    /// For the issuers in these rules: the digest of their public keys.
+    pub(crate) key_sets: BTreeMap<String, [u8; 16]>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

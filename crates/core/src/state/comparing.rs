@@ -4,7 +4,7 @@ use super::State;
 use super::splits::NO_COPY;
 use crate::codec::{self, Later};
 use crate::context::Labels;
-use crate::ids::{DataKeyId, KeyId, Revision, TimeMs};
+use crate::ids::{DataKeyId, KeyId, Revision};
 use crate::keys::Key;
 use crate::lifecycle::KeyState;
 use crate::limits::STATES_PAGE_BYTES;
@@ -137,14 +137,14 @@ impl State {
         range
     }
 
-    fn key_set_named_in(&self, rule: &Rule) -> Option<(String, ([u8; 16], TimeMs))> {
+    fn key_set_named_in(&self, rule: &Rule) -> Option<(String, [u8; 16])> {
         let Identity::Issuer { url, .. } = rule.identity()? else {
             return None;
         };
         let set = self
             .logins
             .key_set(&self.access.followed().key_set_name(url))?;
-        Some((url.clone(), (codec::digest(&set.text), set.refreshed_at)))
+        Some((url.clone(), codec::digest(&set.text)))
     }
 
     fn key_named_in(&self, rule: &Rule) -> Option<(KeyName, KeyId)> {

@@ -69,13 +69,6 @@ struct Versioning {
     status: Option<String>,
 }
 
-impl Page {
-    fn retain(&mut self, is_kept: impl Fn(&str) -> bool) {
-        self.version.retain(|it| is_kept(&it.key));
-        self.delete_marker.retain(|it| is_kept(&it.key));
-    }
-}
-
 impl Bucket {
     pub(super) fn hidden_versions(&self, start: &str) -> io::Result<Vec<Hidden>> {
         let Some(versions) = self.versions(start)? else {
@@ -117,11 +110,14 @@ impl Bucket {
         };
         // The versions of each file, and how many of them and of its delete markers claim to be the latest.
         let mut files = BTreeMap::<String, (Vec<Version>, usize)>::new();
+        let mut seen = BTreeSet::new();
         for page in pages {
             let markers = page.delete_marker.into_iter().map(|marker| (marker, false));
             let versions = page.version.into_iter().map(|version| (version, true));
             for (version, has_bytes) in markers.chain(versions) {
-                if let Some(name) = name_in(&version.key, &prefix, start) {
+                if let Some(name) = name_in(&version.key, &prefix, start)
+                    && seen.insert((name.clone(), version.id.clone(), has_bytes))
+                {
                     let (all, latest) = files.entry(name).or_default();
                     *latest += usize::from(version.is_latest);
                     all.extend(has_bytes.then_some(version));
@@ -142,38 +138,24 @@ impl Bucket {
         Ok(Some(all))
     }
 
-    /// `SeaweedFS` comes to a backup after the files whose names begin with its own. If a page ends among these, the next one skips the backup.
-    /// So each such backup gets a list of its own, in which its records are one entry.
+    /// `SeaweedFS` lists the versions of `NAME` where `NAME.versions` would be, and so after a backup's records. If a page ends among
+    /// these, the next one skips the backup. The prefix `NAME.` finds it. So a version can be in two pages.
     fn pages_of_versions(&self, prefix: &str) -> io::Result<Option<Vec<Page>>> {
-        let list = |prefix: &str, delimiter: Option<&str>| {
-            let mut query = vec![("versions", String::new()), ("prefix", prefix.to_owned())];
-            query.extend(delimiter.map(|it| ("delimiter", it.to_owned())));
-            self.pages(&query, "ListVersionsResult")
+        let list = |prefix| {
+            self.pages(
+                &vec![("versions", String::new()), ("prefix", prefix)],
+                "ListVersionsResult",
+            )
         };
-        let Some(mut pages) = list(prefix, None)? else {
+        let Some(mut pages) = list(prefix.to_owned())? else {
             return Ok(None);
         };
-        let ends = pages
-            .iter()
-            .filter_map(|page| page.next_key_marker.as_ref());
-        let backups = ends.filter_map(|key| {
-            let (start, rest) = key.rsplit_once(BACKUP)?;
-            (!rest.is_empty() && !rest.contains('/')).then(|| format!("{start}{BACKUP}"))
-        });
-        for backup in backups
-            .filter(|key| key.starts_with(prefix))
-            .collect::<BTreeSet<_>>()
-        {
-            let own = list(&backup, Some("-"))?;
-            let own = own
-                .ok_or_else(|| io::Error::other("the store lists no versions of a single file"))?;
-            for page in &mut pages {
-                page.retain(|key| key != backup);
-            }
-            for mut page in own {
-                page.retain(|key| key == backup);
-                pages.push(page);
-            }
+        let backup_of = |page: &Page| {
+            let (start, rest) = page.next_key_marker.as_ref()?.rsplit_once(BACKUP)?;
+            (!rest.contains('/')).then(|| format!("{start}{BACKUP}."))
+        };
+        for backup in pages.iter().filter_map(backup_of).collect::<BTreeSet<_>>() {
+            pages.extend(list(backup)?.into_iter().flatten());
         }
         Ok(Some(pages))
     }

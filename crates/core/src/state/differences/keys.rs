@@ -3,10 +3,9 @@
 use super::Comparison;
 use super::base::BaseOf;
 use crate::ids::VersionNumber;
-use crate::keys::{Key, Keys, name_after_merge};
+use crate::keys::{Key, Keys, is_person_key, name_after_merge};
 use crate::lifecycle::{KeyState, Life, Transition};
 use crate::merge::{self, Difference, Effect, KeyFacts, Side, merge_key, merge_life};
-use crate::protection::is_person_key;
 use crate::regions::KeyStates;
 use conclave_record::DurationMs;
 use std::collections::BTreeSet;

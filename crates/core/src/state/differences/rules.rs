@@ -4,7 +4,6 @@ use super::Comparison;
 use super::base::BaseOf;
 use crate::access::{Access, RulesChange};
 use crate::codec;
-use crate::ids::TimeMs;
 use crate::keys::{Key, name_after_merge};
 use crate::merge::{Difference, Effect, merge_rule, replaces};
 use crate::names::KeyName;
@@ -81,15 +80,15 @@ impl Comparison<'_> {
         let key_sets = range
             .key_sets
             .iter()
-            .filter_map(|(url, set)| self.key_set(url, *set));
+            .filter_map(|(url, digest)| self.key_set(url, *digest));
         found.into_iter().chain(widened).chain(key_sets).collect()
     }
 
     /// The returning site may have dropped a key that home still accepts. Only the issuer can tell which keys count.
-    fn key_set(&self, url: &str, (digest, refreshed_at): ([u8; 16], TimeMs)) -> Option<Difference> {
+    fn key_set(&self, url: &str, digest: [u8; 16]) -> Option<Difference> {
         let ours = self.state.logins.key_set(url)?;
-        let words = "the returning site has newer keys of it, and home cannot take them. Run `conclave access issuer refresh`";
-        (refreshed_at > ours.refreshed_at && digest != codec::digest(&ours.text))
+        let words = "the sites have different keys of it, and home cannot tell which count. It keeps its own, so run `conclave access issuer refresh`";
+        (digest != codec::digest(&ours.text))
             .then(|| Difference::new(&format!("issuer {url}"), words, None, Effect::Lost))
     }
 

@@ -4,8 +4,8 @@ use crate::context::NodeContext;
 use crate::limits::{ENDING_GROUPS_MAX, ENDINGS_NAMED_MAX};
 use crate::time::timestamp;
 use conclave_core::limits::PROTECTED_TICKS_APART_MS;
-use conclave_core::protection::{Ending, EndingKind, Group, is_person_key};
-use conclave_core::{KeyName, PrincipalName, State, TimeMs, VersionNumber};
+use conclave_core::protection::{Ending, EndingKind, Group};
+use conclave_core::{KeyName, PrincipalName, State, TimeMs, VersionNumber, is_person_key};
 use conclave_proto::v1::NodeStatus;
 use std::cmp::Reverse;
 

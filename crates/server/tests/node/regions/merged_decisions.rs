@@ -137,7 +137,7 @@ async fn a_merge_names_an_issuer_whose_keys_only_the_old_home_has_refreshed() {
     lose_home(&mut main, &mut eu).await;
 
     let shown = come_back(&mut main, &eu).await;
-    assert_lists(&shown, &format!("issuer {ISSUER}"), "newer keys");
+    assert_lists(&shown, &format!("issuer {ISSUER}"), "different keys");
 }
 
 #[tokio::test(start_paused = true)]
