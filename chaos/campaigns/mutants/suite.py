@@ -65,7 +65,8 @@ class Suite:
         """None if the test is too slow."""
         with tempfile.NamedTemporaryFile("r") as reached:
             code, cpu_seconds, printed = self.run(program, name, cpu_seconds_max, REACHED=reached.name)
-            if code == -signal.SIGXCPU:
+            # The limit may have stopped a child process.
+            if code == -signal.SIGXCPU or (code != 0 and round(cpu_seconds) >= cpu_seconds_max):
                 print(f"too slow: {name}", file=sys.stderr)
                 return None
             if code != 0:

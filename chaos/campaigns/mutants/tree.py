@@ -5,6 +5,7 @@ import hashlib
 import json
 import os
 import re
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -53,7 +54,8 @@ class Tree:
             ended = compile_tests()
             events = [json.loads(line) for line in ended.stdout.splitlines()]
             if ended.returncode == 0:
-                return {Path(event["executable"]): Path(event["manifest_path"]).parent for event in events if event.get("executable")}
+                tests = [event for event in events if event.get("executable") and event["profile"]["test"]]
+                return {Path(test["executable"]): Path(test["manifest_path"]).parent for test in tests}
             errors = [event["message"] for event in events if event.get("message", {}).get("level") == "error"]
             places = [call_site(span) for error in errors for span in error["spans"] if span["is_primary"]]
             refused = {owners[place] for place in places if place in owners}
@@ -95,6 +97,7 @@ def mirror(files: dict[str, bytes], folder: Path) -> None:
         if not path.exists() or path.read_bytes() != content:
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_bytes(content)
+        shutil.copymode(CHECKOUT / name, path)
 
 
 def test_targets(package: str) -> str:
