@@ -361,7 +361,7 @@ impl<'a> Sender<'a> {
 }
 
 impl Recipient<'_> {
-    /// Returns the share, for another request than that of [`Self::submit`]. Send it only through [`Self::client`].
+    /// Returns the share, for another request than that of `submit`. Send it only through [`Self::client`].
     pub fn share_bytes(&self) -> Vec<u8> {
         self.share.share.expose().to_vec()
     }
