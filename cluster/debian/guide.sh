@@ -566,7 +566,7 @@ test_survivor_comes_back() {
 
 # test_two_burn VERSION
 test_two_burn() {
-    local page=docs/operate/two-nodes-lost.md lines last
+    local page=docs/operate/two-nodes-lost.md lines last renew
     on kms1 systemctl stop conclaved-backup
     keep_secrets demo/in-no-backup
     exchange kms1 11 kms1.example.net "$1"
@@ -575,6 +575,11 @@ test_two_burn() {
     mapfile -t last < <(guide_in "$page" '## Delete the old data')
     ((${#lines[@]} + ${#last[@]} <= survivor_commands_max)) || fail "a restore from a survivor may have only $survivor_commands_max commands"
     test_survivor_comes_back "${lines[0]}"
+    # The slow tests have moved the old nodes, so the new machines have other names.
+    if [[ ${ALL_TESTS:-} == yes ]]; then
+        renew="conclave renew --endpoint kms1.example.net:7101,kms2.example.net:7101,kms3.example.com:7101"
+        lines=("${lines[@]::${#lines[@]}-2}" {alice,bob}"\$ $renew" "${lines[@]: -2}")
+    fi
     type_guide "${lines[@]}"
     expect 0 '3 nodes vote' cat "$work/guide/ops.now"
     type_guide "${last[@]}"
