@@ -49,13 +49,16 @@ class Suite:
             if OTHER_TESTS.get(str(folder.relative_to(COPY)), "") in line
         ]
         self.tests = sorted(filter(None, (test.result() for test in measured)), key=lambda test: test.cpu_seconds)
+        # Each file with the names of the tests that have killed one of its mutants.
+        self.killers: set[tuple[str, str]] = set()
 
     def killer(self, mutant: Mutant) -> str | None:
-        """The quickest test that fails with this mutant."""
-        for test in self.tests:
+        """A test that fails with this mutant."""
+        for test in sorted(self.tests, key=lambda test: (mutant.file, test.name) not in self.killers):
             if mutant.function and mutant.function.name in test.reached:
                 code, _, _ = self.run(test.program, test.name, math.ceil(test.cpu_seconds * SLOWDOWN_MAX) + 2, MUTANT=str(mutant.number))
                 if code in FAILURES:
+                    self.killers.add((mutant.file, test.name))
                     return test.name + FAILURES[code]
                 if code != 0:
                     sys.exit(f"something has stopped {test.name}, with code {code}: go on with --iterate")

@@ -110,9 +110,13 @@ mod tests {
 
     const HOUR_MS: u64 = 3_600_000;
 
-    /// Each backup has ten records more, and one file of records. Takes their hours, and whether they are early. Returns the serials
-    /// of the backups that stay, and of those whose records stay.
-    fn kept(backups: &[(u64, bool)], keep: usize, undo_hours: u64, ending: u64) -> [Vec<u64>; 2] {
+    /// Each backup has ten records more, and one file of records. Takes their hours, and whether they are early.
+    fn expired(
+        backups: &[(u64, bool)],
+        keep: usize,
+        undo_hours: u64,
+        ending: u64,
+    ) -> (Listing, Vec<Vec<String>>) {
         let (mut listing, mut newest) = (Listing::default(), String::new());
         listing.tag = "ab".to_owned();
         for (serial, (hour, is_early)) in (1..).zip(backups) {
@@ -136,7 +140,14 @@ mod tests {
             cluster: now,
             machine: now,
         };
-        for name in retention.expired(&listing, &newest, now).concat() {
+        let groups = retention.expired(&listing, &newest, now);
+        (listing, groups)
+    }
+
+    /// Returns the serials of the backups that stay, and of those whose records stay.
+    fn kept(backups: &[(u64, bool)], keep: usize, undo_hours: u64, ending: u64) -> [Vec<u64>; 2] {
+        let (mut listing, groups) = expired(backups, keep, undo_hours, ending);
+        for name in groups.concat() {
             listing.files.remove(&name).unwrap();
         }
         [".backup", RECORDS].map(|extension| {
@@ -167,6 +178,26 @@ mod tests {
             kept(&backups, 1, 48, 35),
             [vec![1, 3, 5], vec![1, 2, 3, 4, 5]]
         );
+    }
+
+    #[test]
+    fn early_backups_have_their_own_count_in_which_a_replaced_one_takes_no_place() {
+        let backups = [(0, false), (0, true), (0, true), (0, true)];
+        assert_eq!(kept(&backups, 1, 0, 25)[0], [1, 4]);
+        assert_eq!(kept(&backups, 2, 0, 25)[0], [1, 2, 4]);
+    }
+
+    #[test]
+    fn records_go_after_their_backup() {
+        let (_, groups) = expired(&[(0, false); 4], 1, 0, 0);
+        let sizes = |group: &Vec<String>| -> Vec<_> {
+            group
+                .iter()
+                .map(|name| numbers_in(name).unwrap().1)
+                .collect()
+        };
+        let sizes: Vec<_> = groups.iter().map(sizes).collect();
+        assert_eq!(sizes, [[10, 15], [20, 25], [30, 35]]);
     }
 
     #[test]

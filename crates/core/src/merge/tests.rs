@@ -1,5 +1,6 @@
 //! The table of docs/adr/0095, row by row. A state is written as `STATE` or `STATE/EARLIER`.
 
+mod base;
 mod keys;
 
 use super::*;
@@ -257,4 +258,21 @@ fn a_home_that_has_gone_back_lists_each_change_but_a_compromise() {
         let expected = is_listed.then_some(Effect::Lost);
         assert_eq!(left_out.map(|found| found.effect), expected);
     }
+}
+
+#[test]
+fn the_decision_of_the_custodians_names_the_count_and_the_digest_of_the_lines() {
+    // printf 'a: x\nb: y' | sha256sum
+    let digest = "b98320cf051c6f39b14148b578407187dc743f1bb892f5873d78eebd17a6fb96";
+    assert_eq!(
+        Summary::words(&["a: x".to_owned(), "b: y".to_owned()], 3),
+        format!(", merge 3 differences whose list has SHA-256 {digest}")
+    );
+}
+
+#[test]
+fn a_final_change_is_repeated_for_each_site_that_brings_it() {
+    let destroyed = Effect::Destroyed(None, Life::DEACTIVATED, None);
+    assert!(!destroyed.is_made_once() && !Effect::Lost.is_made_once());
+    assert!(Effect::Life(None, life("SUSPENDED")).is_made_once());
 }

@@ -12,7 +12,7 @@ use conclave_core::{
 };
 use proptest::prelude::*;
 
-fn set(alias: &str, target: &str, expected: ExpectedAlias) -> Change {
+pub(crate) fn set(alias: &str, target: &str, expected: ExpectedAlias) -> Change {
     Change::SetAlias {
         alias: key(alias),
         target: key(target),

@@ -11,7 +11,7 @@ use conclave_core::{
     Table, Target, TimeMs, UseRecord, UseRefusal,
 };
 
-const ISSUER: &str = "issuer https://i.example";
+pub(crate) const ISSUER: &str = "issuer https://i.example";
 pub(crate) const BINDING: &str = "bind ann to https://i.example when sub = 1";
 pub(crate) const LOGIN: Authentication = Authentication::Login([5; 32]);
 pub(crate) const CREDENTIAL: Authentication = Authentication::Credential(CredentialId([0x11; 16]));

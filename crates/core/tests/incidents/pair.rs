@@ -1,5 +1,7 @@
 //! The moments of a switchover and of a takeover that a test of nodes cannot hold, and their restores. The tests play the nodes.
 
+mod differences;
+
 use crate::incidents::cluster::{
     CUSTODIANS, Cluster, PROOF, create, custody, key, ring, transition,
 };

@@ -435,3 +435,12 @@ fn names_that_no_single_history_could_have_are_not_trusted() {
     );
     assert_eq!(other_histories(&all, Some(5)).len(), 5);
 }
+
+#[test]
+fn only_a_log_that_shrinks_shows_another_history() {
+    let names = [name(1, 10, 41), name(2, 20, 40), name(3, 30, 40)];
+    let all = names
+        .each_ref()
+        .map(|it| BackupName::parse(it, "ab").unwrap());
+    assert_eq!(other_histories(&all, None), [names[0].as_str()].into());
+}

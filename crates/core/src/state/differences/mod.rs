@@ -129,3 +129,6 @@ impl State {
         apart.chain(found).collect()
     }
 }
+
+#[cfg(test)]
+mod tests;

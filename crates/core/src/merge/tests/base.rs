@@ -1,0 +1,156 @@
+//! What a site keeps of a split.
+
+use super::{life, rule};
+use crate::codec::Later;
+use crate::context::Labels;
+use crate::ids::{AuditSequence, KeyId, Revision, TimeMs};
+use crate::lifecycle::Life;
+use crate::merge::{Base, Basis, KeyFacts, Past, RuleBase, Split};
+use crate::names::{KeyName, KeyringName};
+use crate::rows::{RowSink, Rows, StoredRow, Table};
+use std::collections::{BTreeMap, BTreeSet};
+
+const KEY: KeyId = KeyId([2; 16]);
+
+impl Split {
+    /// Has the keyring `a`, whose copy ends at revision 100.
+    pub(crate) fn for_test(basis: Basis) -> Self {
+        Self {
+            basis,
+            keyrings: [(KeyringName::new("a").unwrap(), Revision(100))].into(),
+            awaited: BTreeMap::new(),
+            returned: BTreeSet::new(),
+            since: Revision(1),
+            at: TimeMs(5),
+            first_record: AuditSequence(0),
+            erasures: BTreeSet::new(),
+            restored_after: None,
+            restore: None,
+            has_gone_back: false,
+            later: Later(()),
+        }
+    }
+}
+
+fn facts(name: &str, state: &str) -> KeyFacts {
+    KeyFacts {
+        id: KEY,
+        name: KeyName::new(name).unwrap(),
+        lives: [(None, life(state))].into(),
+        pasts: BTreeMap::new(),
+        labels: Labels::default(),
+        aliases: BTreeSet::new(),
+        settings: String::new(),
+    }
+}
+
+fn in_split(split: Split) -> (Base, Rows) {
+    let (mut base, mut rows) = (Base::default(), Rows::default());
+    base.put_split(&mut rows, split);
+    (base, rows)
+}
+
+/// The changes of the rows lead to the rows of a snapshot, and these load as the same base.
+#[track_caller]
+fn assert_saved(base: &Base, rows: &Rows) {
+    let (mut saved, mut listed) = (BTreeMap::new(), BTreeMap::new());
+    for change in rows.others.iter().cloned() {
+        match change.value {
+            Some(value) => saved.insert(change.key, value),
+            None => saved.remove(&change.key),
+        };
+    }
+    base.each_row(&mut RowSink(&mut |_, name, value| {
+        listed.insert(name.to_vec(), value.to_vec());
+    }));
+    assert_eq!(saved, listed);
+    let (mut loaded, table) = (Base::default(), Table::Aliases);
+    for (key, value) in &saved {
+        loaded.load_row(StoredRow { table, key, value }).unwrap();
+    }
+    assert_eq!(&loaded, base);
+}
+
+#[test]
+fn only_the_lost_revisions_outlast_a_split() {
+    let (mut base, mut rows) = in_split(Split::for_test(Basis::Copy));
+    let lost = Revision(3)..Revision(9);
+    base.note_lost(&mut rows, lost.clone());
+    base.note_key(&mut rows, facts("a/k", "ACTIVE"));
+    base.note_rule(&mut rows, &rule("allow ann user on a"), true);
+    base.note_lost_life(&mut rows, (KEY, None), Life::DEACTIVATED);
+    assert!(base.note_recorded(&mut rows, [1; 16]) && base.has_recorded([1; 16]));
+    assert_saved(&base, &rows);
+
+    base.clear(&mut rows);
+    assert!(base.note_recorded(&mut rows, [1; 16]) && !base.has_recorded([1; 16]));
+    assert_eq!((base.key(KEY), base.lost()), (None, Some(&lost)));
+    assert_saved(&base, &rows);
+}
+
+#[test]
+fn only_a_restored_site_keeps_a_base_of_other_keyrings() {
+    for (name, restored_after, has_gone_back, is_kept) in [
+        ("a/k", None, false, true),
+        ("b/k", None, false, false),
+        ("b/k", Some(Revision(1)), false, true),
+        ("b/k", None, true, true),
+    ] {
+        let (mut base, mut rows) = in_split(Split {
+            restored_after,
+            has_gone_back,
+            ..Split::for_test(Basis::Backup)
+        });
+        base.note_destroyed(&mut rows, facts(name, "ACTIVE"), None);
+        let destroyed = base.key(KEY).map(|key| key.destroyed.clone());
+        assert_eq!(destroyed, is_kept.then(|| [None].into()), "{name}");
+    }
+}
+
+#[test]
+fn a_base_moves_to_a_replayed_or_restored_state_and_keeps_the_name() {
+    let (mut base, mut rows) = in_split(Split::for_test(Basis::Copy));
+    let right = rule("allow ann user on a");
+    base.note_key(&mut rows, facts("a/k", "ACTIVE"));
+    base.note_rule(&mut rows, &right, false);
+    let both = |base: &Base| (base.key(KEY).unwrap().facts.clone(), base.rules()[&right]);
+    let replayed = |had_it, restored| RuleBase {
+        had_it,
+        is_replayed: true,
+        restored,
+    };
+
+    base.move_up(&mut rows, |_| Some(facts("a/l", "SUSPENDED")), |_| true);
+    let suspended = facts("a/k", "SUSPENDED");
+    assert_eq!(both(&base), (suspended.clone(), replayed(true, None)));
+    assert_saved(&base, &rows);
+
+    base.note_restore(&mut rows, |_| Some(facts("a/l", "COMPROMISED")), |_| false);
+    assert_eq!(both(&base), (suspended, replayed(true, Some(false))));
+    assert_saved(&base, &rows);
+
+    base.move_to_restore(&mut rows);
+    let compromised = facts("a/k", "COMPROMISED");
+    assert_eq!(both(&base), (compromised, replayed(false, Some(false))));
+    assert_saved(&base, &rows);
+}
+
+#[test]
+fn a_lost_key_comes_back_as_the_audit_log_has_stopped_it() {
+    const SCHEDULED: &str = "DESTROY_SCHEDULED/ACTIVE";
+    for (logged, cancellations, result) in [
+        ("ACTIVE", 0, "SUSPENDED"),
+        ("DEACTIVATED", 0, "DISABLED/SUSPENDED"),
+        (SCHEDULED, 0, "DESTROY_SCHEDULED/SUSPENDED"),
+        (SCHEDULED, 1, "DISABLED/SUSPENDED"),
+    ] {
+        let (mut base, mut rows) = in_split(Split::for_test(Basis::Backup));
+        base.note_lost_life(&mut rows, (KEY, None), life(logged));
+        let past = Past {
+            cancellations,
+            ..Past::default()
+        };
+        let stopped = base.stopped_as_logged((KEY, None), life("SUSPENDED"), past);
+        assert_eq!(stopped, life(result), "{logged}");
+    }
+}

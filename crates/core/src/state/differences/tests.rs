@@ -1,0 +1,145 @@
+//! The choice of the base. This site has been restored, or has taken the keyring `a` over with a copy up to revision 100, at time 5.
+
+use super::Returning::{self, Again, Partner, Region};
+use super::base::BaseOf::{
+    self, Home, Nobody, Outdated, RestoredHome, RestoredSite, ReturningSite, UnawareHome,
+};
+use crate::codec::Later;
+use crate::ids::{ClusterId, Revision, TimeMs};
+use crate::limits::INDEX_GAP;
+use crate::merge::{Basis, RestorePoint, Split};
+use crate::names::KeyringName;
+use crate::regions::{self, Source, States, StatesPage};
+use crate::state::State;
+use std::collections::BTreeSet;
+
+const OURS: Option<ClusterId> = Some(ClusterId([1; 16]));
+const OLD_HOME: Option<ClusterId> = Some(ClusterId([2; 16]));
+const OTHER: Option<ClusterId> = Some(ClusterId([3; 16]));
+
+fn site(split: Option<Split>) -> State {
+    let mut state = State::new();
+    let home = OLD_HOME.map(|cluster| regions::Home::new(cluster, Revision(1)));
+    state.cluster = OURS;
+    state.regions.put_home(&mut state.shared.rows, home);
+    if let Some(split) = split {
+        state.shared.base.put_split(&mut state.shared.rows, split);
+    }
+    state
+}
+
+/// Also returns the time from which the sites differ.
+fn base(home: &State, site: Returning, source: Source, from: Option<ClusterId>) -> (BaseOf, u64) {
+    let page = StatesPage {
+        keyring: KeyringName::new("a").unwrap(),
+        source,
+        copied_from: from,
+        states: States::Keys(Vec::new(), Vec::new()),
+        never_received: BTreeSet::new(),
+        later: Later(()),
+    };
+    let (base, since) = home.base_for(&page, site);
+    (base, since.0)
+}
+
+/// A row has the site, the cluster and the revision of its copy, the base, and the time.
+#[track_caller]
+fn assert_copies(home: &State, rows: &[(Returning, Option<ClusterId>, u64, BaseOf, u64)]) {
+    for (row, &(site, from, whole, expected, since)) in rows.iter().enumerate() {
+        let found = base(home, site, Source::Copy(Revision(whole)), from);
+        assert!(found == (expected, since), "row {row}");
+    }
+}
+
+#[test]
+fn after_a_takeover_only_an_older_copy_of_the_same_log_is_outdated() {
+    let mut split = Split::for_test(Basis::Copy);
+    assert_copies(
+        &site(Some(split.clone())),
+        &[
+            (Region, OLD_HOME, 100, Outdated, 5),
+            (Region, None, 100, Outdated, 5),
+            (Region, OLD_HOME, 101, Home, 5),
+            (Region, OTHER, 100, Home, 5),
+            (Region, OTHER, 0, Outdated, 5),
+            (Region, OURS, 101, Outdated, 5),
+            (Partner, OTHER, 101, Outdated, 5),
+            (Again, OLD_HOME, 101, Outdated, 0),
+        ],
+    );
+    // So far behind, a copy is from before a restore of the old home.
+    for known in split.keyrings.values_mut() {
+        *known = Revision(INDEX_GAP / 2 + 100);
+    }
+    let rows = [
+        (Region, OLD_HOME, 100, Home, 5),
+        (Region, OLD_HOME, 101, Outdated, 5),
+    ];
+    assert_copies(&site(Some(split)), &rows);
+}
+
+#[test]
+fn after_a_restore_a_copy_from_the_lost_time_counts() {
+    let mut split = Split::for_test(Basis::Backup);
+    split.restored_after = Some(Revision(50));
+    let rows = [
+        (Partner, None, 50, Outdated, 5),
+        (Partner, None, 51, Home, 5),
+        (Region, None, 50, Outdated, 5),
+        (Region, OLD_HOME, 50, Home, 5),
+    ];
+    assert_copies(&site(Some(split.clone())), &rows);
+
+    let (revision, time) = (Revision(70), TimeMs(8));
+    split.restore = Some(RestorePoint { revision, time });
+    let rows = [
+        (Partner, None, 70, Home, 5),
+        (Partner, None, 71, RestoredHome, 8),
+    ];
+    assert_copies(&site(Some(split)), &rows);
+}
+
+#[test]
+fn a_restore_that_knew_of_no_region_takes_its_copy_from_the_lost_time() {
+    let (mut home, lost) = (site(None), Revision(50)..Revision(90));
+    home.shared.base.note_lost(&mut home.shared.rows, lost);
+    assert_copies(
+        &home,
+        &[
+            (Region, OURS, 60, UnawareHome(Revision(90)), 0),
+            (Region, OURS, 40, Outdated, 0),
+            (Region, OTHER, 60, Outdated, 0),
+            (Partner, OURS, 60, Outdated, 0),
+        ],
+    );
+}
+
+#[test]
+fn of_two_homes_the_one_with_the_surer_base_gives_it() {
+    use Basis::{Backup, Copy, Unknown};
+    // Our basis, the other site with its basis and revision, the base, and the time.
+    let rows = [
+        (Copy, Partner, Unknown, 100, Home, 5),
+        (Copy, Partner, Backup, 101, Home, 5),
+        (Copy, Partner, Backup, 99, RestoredSite, 5),
+        (Copy, Partner, Copy, 100, ReturningSite, 5),
+        (Copy, Region, Copy, 100, Home, 5),
+        (Backup, Partner, Unknown, 99, Home, 5),
+        (Backup, Partner, Backup, 100, ReturningSite, 0),
+        (Unknown, Partner, Copy, 100, ReturningSite, 0),
+        (Unknown, Partner, Unknown, 100, Nobody, 0),
+        (Unknown, Region, Copy, 100, Outdated, 5),
+    ];
+    for (row, (ours, other, theirs, through, expected, since)) in rows.into_iter().enumerate() {
+        let home = site(Some(Split::for_test(ours)));
+        let found = base(&home, other, Source::Home(theirs, Revision(through)), None);
+        assert!(found == (expected, since), "row {row}");
+    }
+}
+
+#[test]
+fn home_gives_the_base_of_what_a_restored_site_has_replayed() {
+    assert!(RestoredSite.for_item(true) == Home);
+    assert!(RestoredSite.for_item(false) == RestoredSite);
+    assert!(ReturningSite.for_item(true) == ReturningSite);
+}
