@@ -3,10 +3,10 @@
 use super::{life, rule};
 use crate::codec::Later;
 use crate::context::Labels;
-use crate::ids::{AuditSequence, KeyId, Revision, TimeMs};
+use crate::ids::{AuditSequence, ClusterId, KeyId, Revision, TimeMs};
 use crate::lifecycle::Life;
 use crate::merge::{Base, Basis, KeyFacts, Past, RuleBase, Split};
-use crate::names::{KeyName, KeyringName};
+use crate::names::{KeyName, KeyringName, RegionName};
 use crate::rows::{RowSink, Rows, StoredRow, Table};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -153,4 +153,12 @@ fn a_lost_key_comes_back_as_the_audit_log_has_stopped_it() {
         let stopped = base.stopped_as_logged((KEY, None), life("SUSPENDED"), past);
         assert_eq!(stopped, life(result), "{logged}");
     }
+}
+
+#[test]
+fn messages_name_the_awaited_sites() {
+    let mut split = Split::for_test(Basis::Copy);
+    let site = |name| (RegionName::new(name).unwrap(), ClusterId::default());
+    split.awaited = ["main", "asia"].map(site).into();
+    assert_eq!(split.awaited_words(), "asia, main");
 }

@@ -1,5 +1,7 @@
 //! The choice of the base. This site has been restored, or has taken the keyring `a` over with a copy up to revision 100, at time 5.
 
+mod pages;
+
 use super::Returning::{self, Again, Partner, Region};
 use super::base::BaseOf::{
     self, Home, Nobody, Outdated, RestoredHome, RestoredSite, ReturningSite, UnawareHome,
@@ -28,17 +30,20 @@ fn site(split: Option<Split>) -> State {
     state
 }
 
-/// Also returns the time from which the sites differ.
-fn base(home: &State, site: Returning, source: Source, from: Option<ClusterId>) -> (BaseOf, u64) {
-    let page = StatesPage {
+fn page(source: Source, from: Option<ClusterId>) -> StatesPage {
+    StatesPage {
         keyring: KeyringName::new("a").unwrap(),
         source,
         copied_from: from,
         states: States::Keys(Vec::new(), Vec::new()),
         never_received: BTreeSet::new(),
         later: Later(()),
-    };
-    let (base, since) = home.base_for(&page, site);
+    }
+}
+
+/// Also returns the time from which the sites differ.
+fn base(home: &State, site: Returning, source: Source, from: Option<ClusterId>) -> (BaseOf, u64) {
+    let (base, since) = home.base_for(&page(source, from), site);
     (base, since.0)
 }
 

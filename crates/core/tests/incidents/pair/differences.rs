@@ -399,3 +399,31 @@ fn a_new_key_whose_export_is_denied_is_listed_before_the_other_site_gets_it() {
     split.home.destroy("a/new", None);
     split.assert_lines(&[]);
 }
+
+#[test]
+fn an_outdated_copy_changes_no_data_key() {
+    let mut sites = Sites::paired();
+    sites.0[MAIN].make([add(ANN)]);
+    sites.0[MAIN].register();
+    let home = sites.0[MAIN].clone();
+    let deactivation = change(ONE, Some(LifeStep::Deactivate(None)));
+    sites.0[MAIN].make([Change::DataKey(deactivation.into())]);
+    sites.renew(EU);
+    assert_lines(&home, &sites.0[EU], &[]);
+}
+
+/// Both sites have taken over, so home does not know when they began to differ.
+#[test]
+fn a_deletion_counts_if_the_time_of_the_split_is_unknown() {
+    let mut sites = Sites::paired();
+    sites.0[MAIN].make([add(ANN)]);
+    sites.0[MAIN].register();
+    sites.renew(EU);
+    sites.step_down(MAIN);
+    sites.take_over(MAIN);
+    sites.take_over(EU);
+    sites.0[EU].delete_data_key();
+    sites.announce(MAIN);
+    let line = "data key …has deleted it. Home does the same";
+    assert_lines(&sites.0[MAIN], &sites.0[EU], &[line]);
+}
