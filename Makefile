@@ -234,6 +234,8 @@ test-simulation: tested-programs
 	@$(STEP) known-seeds $(PROGRAMS)/simulate --known chaos/sim/seeds.txt --every-operation
 	@$(STEP) replays $(PROGRAMS)/simulate --seeds $(if $(IS_SLOW_TOO),20,2) --from 1000 --minutes 1 --twice
 	@$(STEP) far-members $(PROGRAMS)/simulate --profile far --seeds $(if $(IS_SLOW_TOO),10,1) --from 1 --minutes 3
+	@# The leader committed an entry in the last moment of the run, when no follower could have it yet.
+	@$(STEP) last-entry-seed $(PROGRAMS)/simulate --profile far --seed 122007027 --minutes 3
 	@# A node of the new home that lagged by two switchovers told the standby to erase its copy.
 	@$(STEP) pair-seed $(PROGRAMS)/simulate --profile pair --seed 8210154 --minutes 1
 	@# Seed 1 finds the planted bugs KeepByCount, OverlookHiddenBytes and TrustRunningJob, and seed 3 TakeOverUnasked.

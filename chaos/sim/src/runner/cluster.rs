@@ -35,6 +35,8 @@ const EPILOGUE: Duration = Duration::from_secs(25);
 /// How long after the regular end all clocks leap to the date of the destructions. By then no client waits for an
 /// answer.
 const LEAP_AT: Duration = Duration::from_secs(3);
+/// A key's schedule can make the leader commit an entry just before the end. All members must apply it in this time.
+const LAST_ENTRY_WITHIN: Duration = Duration::from_secs(1);
 
 pub(super) struct Run {
     pub(super) plan: Arc<Plan>,
@@ -139,10 +141,19 @@ impl Run {
         if at >= self.plan.length && !self.has_epilogue {
             self.has_epilogue = self.watch.ledger.awaits_something();
         }
-        if self.has_epilogue {
+        let end = if self.has_epilogue {
             self.plan.length + EPILOGUE
         } else {
             self.plan.length
+        };
+        let entries = self.watch.ledger.count();
+        let lags = |machine: &Machine| {
+            !machine.is_damaged() && machine.applied().is_some_and(|index| index.0 + 1 < entries)
+        };
+        if at >= end && self.members().any(lags) {
+            end + LAST_ENTRY_WITHIN
+        } else {
+            end
         }
     }
 
