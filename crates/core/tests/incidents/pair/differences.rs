@@ -412,17 +412,17 @@ fn an_outdated_copy_changes_no_data_key() {
     assert_lines(&home, &sites.0[EU], &[]);
 }
 
-/// Both sites have taken over, so home does not know when they began to differ.
+/// Home has taken its keyrings back, and does not know when the other site took them.
 #[test]
 fn a_deletion_counts_if_the_time_of_the_split_is_unknown() {
     let mut sites = Sites::paired();
     sites.0[MAIN].make([add(ANN)]);
     sites.0[MAIN].register();
     sites.renew(EU);
-    sites.step_down(MAIN);
-    sites.take_over(MAIN);
     sites.take_over(EU);
     sites.0[EU].delete_data_key();
+    sites.announce(EU);
+    sites.take_over(MAIN);
     sites.announce(MAIN);
     let line = "data key …has deleted it. Home does the same";
     assert_lines(&sites.0[MAIN], &sites.0[EU], &[line]);
