@@ -24,6 +24,8 @@ const RESULT_STATUS: u32 = 0x42_007F;
 const SECRET: &[u8] = b"CANARY";
 /// More iterations of PBKDF2 only take the fuzzer's time.
 const ITERATIONS_MAX: i64 = 16;
+/// The answer with a wrapped key repeats the request's parameters two levels deeper, and our decoder reads only 16 levels.
+const JUDGED_DEPTH_MAX: usize = 14;
 
 pub(crate) fn run(input: &[u8]) {
     let request = Item::decode(input).ok();
@@ -45,6 +47,9 @@ pub(crate) fn run(input: &[u8]) {
         is_busy: asked(ITERATION_COUNT).any(|count| count.number() > ITERATIONS_MAX),
     };
     let (response, _) = block_on(answer(&node, "t.app", &Presented::default(), input));
+    if request.is_some_and(|request| depth(request) > JUDGED_DEPTH_MAX) {
+        return;
+    }
     let response = Item::decode(response.bytes()).unwrap();
 
     let material = asked(KEY_MATERIAL).filter(|item| item.kind() == Kind::ByteString);
@@ -68,6 +73,14 @@ pub(crate) fn run(input: &[u8]) {
 
 fn children(item: Item<'_>, tag: u32) -> impl Iterator<Item = Item<'_>> {
     item.children().filter(move |child| child.tag() == tag)
+}
+
+fn depth(item: Item<'_>) -> usize {
+    if item.kind() == Kind::Structure {
+        1 + item.children().map(depth).max().unwrap_or(0)
+    } else {
+        0
+    }
 }
 
 /// At any depth, the outer items first.
