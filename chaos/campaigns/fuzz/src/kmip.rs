@@ -47,10 +47,11 @@ pub(crate) fn run(input: &[u8]) {
         is_busy: asked(ITERATION_COUNT).any(|count| count.number() > ITERATIONS_MAX),
     };
     let (response, _) = block_on(answer(&node, "t.app", &Presented::default(), input));
-    if request.is_some_and(|request| depth(request) > JUDGED_DEPTH_MAX) {
+    let response = Item::decode(response.bytes());
+    if response.is_err() && request.is_some_and(|request| depth(request) > JUDGED_DEPTH_MAX) {
         return;
     }
-    let response = Item::decode(response.bytes()).unwrap();
+    let response = response.unwrap();
 
     let material = asked(KEY_MATERIAL).filter(|item| item.kind() == Kind::ByteString);
     let in_material: usize = material.map(|item| occurrences(item.bytes(), SECRET)).sum();
