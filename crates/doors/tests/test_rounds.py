@@ -129,7 +129,7 @@ class Kmip(Counting, KmipCase):
         how, before = parameters(block_cipher_mode=BlockCipherMode.GCM), rounds()[0]
         sealed = self.kmip.batch([("ENCRYPT", T.UNIQUE_IDENTIFIER(objects[it % 3]), how, T.DATA(b"%d" % it)) for it in range(100)])
         opened = self.kmip.batch([("DECRYPT", *it.value, how) for it in sealed])
-        self.assertLess(rounds()[0] - before, 80)
+        self.assertLess(rounds()[0] - before, 50)
         self.assertEqual([it.DATA for it in opened], [b"%d" % it for it in range(100)])
 
     def test_get_attributes_share_entries_and_see_what_an_earlier_item_changes(self):

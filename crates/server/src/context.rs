@@ -179,6 +179,7 @@ impl NodeContext {
         let mut caller = self.admit_one(&party, &Terms::of(headers, request_id))?;
         caller.optimistic = extensions.get().map(Optimistic::enter);
         caller.waits_for_regions = extensions.get::<WithoutWaiting>().is_none();
+        caller.group = extensions.get().cloned();
         // Nodes of an older release could not open or verify the results.
         if extensions.get::<LongInputs>().is_some()
             && self.level().is_ok_and(|it| it.has(Feature::LongInputs))

@@ -2,6 +2,7 @@
 //! caller's proof, and limits the caller. Code that several doors need is here too.
 
 pub mod attempt;
+pub mod group;
 pub mod json;
 pub mod optimistic;
 pub mod sieve;

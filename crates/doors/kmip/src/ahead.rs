@@ -1,12 +1,14 @@
 //! Lets the items of a batch share their commits (docs/adr/0097). An item that only uses an object begins as soon as the item before it has
 //! asked the node for its use. So an item that the door refuses still stops all later ones. Changes wait for their item's turn.
+//! The items that begin without a pause form a group, whose records go to the log together.
 
 use crate::call::{Call, Memory};
 use crate::failure::Result;
-use crate::limits::ITEMS_AHEAD_MAX;
+use crate::limits::{GROUP_ITEMS_MAX, ITEMS_AHEAD_MAX};
 use crate::spec::Operation;
 use crate::ttlv::{Item, Ttlv};
 use conclave_door_kit::attempt::Attempt;
+use conclave_door_kit::group::Group;
 use futures::channel::oneshot;
 use futures::future::BoxFuture;
 use futures::stream::FuturesOrdered;
@@ -20,6 +22,8 @@ use std::task::Poll;
 pub(crate) struct Ahead<'a> {
     running: FuturesOrdered<BoxFuture<'a, Result<Vec<Ttlv>>>>,
     begun: VecDeque<Begun>,
+    /// The group that the next item joins, and the number of its items.
+    group: Option<(Group, usize)>,
 }
 
 struct Begun {
@@ -48,6 +52,7 @@ impl<'a> Ahead<'a> {
                     return Poll::Ready(Some(result));
                 }
                 if self.begin_another(call, &may_begin).is_none() {
+                    self.group = None;
                     return if self.begun.is_empty() {
                         Poll::Ready(None)
                     } else {
@@ -64,8 +69,11 @@ impl<'a> Ahead<'a> {
         call: &Call<'a>,
         may_begin: impl Fn(usize) -> Option<(Operation, Item<'a>)>,
     ) -> Option<()> {
+        self.group.take_if(|(_, items)| *items == GROUP_ITEMS_MAX);
         let has_called = |last: &Begun| last.attempt.has_called();
-        if self.begun.len() == ITEMS_AHEAD_MAX || !self.begun.back().is_none_or(has_called) {
+        let has_room =
+            self.group.is_some() || self.begun.len() + GROUP_ITEMS_MAX <= ITEMS_AHEAD_MAX;
+        if !has_room || !self.begun.back().is_none_or(has_called) {
             return None;
         }
         let (operation, payload) = may_begin(self.begun.len())?;
@@ -78,12 +86,20 @@ impl<'a> Ahead<'a> {
             turn: Some(turn),
             _place: place,
         });
-        let mut call = Call {
-            turn: Some(awaited.shared()),
-            has_caught_up,
-            ..call.clone()
+        let (group, items) = self.group.get_or_insert_default();
+        *items += 1;
+        let mut caller = call.caller.clone();
+        caller.attach(group.member());
+        let call = call.clone();
+        let work = async move {
+            let mut call = Call {
+                caller: &caller,
+                turn: Some(awaited.shared()),
+                has_caught_up,
+                ..call
+            };
+            call.run(attempt, operation, payload).await
         };
-        let work = async move { call.run(attempt, operation, payload).await };
         self.running.push_back(work.boxed());
         Some(())
     }

@@ -9,6 +9,8 @@ pub(crate) const DEPTH_MAX: usize = 16;
 pub(crate) const BATCH_ITEMS_MAX: usize = 256;
 /// Items of a batch that wait for their commits together.
 pub(crate) const ITEMS_AHEAD_MAX: usize = 32;
+/// Items that share a commit, however fast the disk is. One group is computed while the other is committed.
+pub(crate) const GROUP_ITEMS_MAX: usize = ITEMS_AHEAD_MAX / 2;
 /// After this time, no more items of a batch begin.
 pub(crate) const BATCH_SECONDS_MAX: i64 = 30;
 /// The bytes of `Unique Batch Item ID` and of `Client Correlation Value`, which the answer repeats.

@@ -8,6 +8,7 @@ use conclave_core::{
     Actor, Authentication, Call, Change, CredentialId, Denial, Ended, Key, KeyName, Later,
     Permission, PrincipalName, RequestId, Standing, State, Target, Write,
 };
+use conclave_door_kit::group::Member;
 use conclave_door_kit::optimistic::OptimisticRead;
 use conclave_env::{Clock, Entropy, Env};
 use parking_lot::Mutex;
@@ -39,6 +40,8 @@ pub struct Caller {
     pub(crate) over_quota: OnceLock<Denial>,
     /// False if a door has said that its answer acknowledges no revocation.
     pub(crate) waits_for_regions: bool,
+    /// Set if a door wants the uses of several calls to share a commit.
+    pub(crate) group: Option<Member>,
     /// For one plaintext or message.
     pub(crate) input_bytes_max: usize,
     clock: Arc<dyn Clock>,
@@ -158,6 +161,7 @@ impl Caller {
             optimistic: None,
             over_quota: OnceLock::new(),
             waits_for_regions: true,
+            group: None,
             input_bytes_max: PLAINTEXT_BYTES_MAX,
             clock: env.clock.clone(),
         })
@@ -178,6 +182,7 @@ impl Caller {
             optimistic: None,
             over_quota: OnceLock::new(),
             waits_for_regions: self.waits_for_regions,
+            group: None,
             input_bytes_max: self.input_bytes_max,
             clock: self.clock.clone(),
         }

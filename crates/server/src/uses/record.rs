@@ -123,6 +123,9 @@ impl NodeContext {
         let mut stopped: Vec<_> = refused.extract_if(.., is_stopped).collect();
         join_alike(&mut stopped);
         done.extend(stopped.iter().map(|it| (*it.record).clone()));
+        if let Some(group) = &caller.group {
+            group.await_others().await;
+        }
         let verdicts = self.pipeline.record(done, caller.place(), caller.deadline);
         let (verdicts, mut if_outdated) = (verdicts.await, Ok(false));
         if verdicts.iter().flatten().any(|it| *it == Verdict::Retry) {
