@@ -114,6 +114,9 @@ impl<'a> Disaster<'a> {
                 let heir = self.cluster(HEIR);
                 take_over(world, &heir).await;
                 leave(world, &heir).await;
+                let admin = heir.client(world, "admin");
+                let late = admin.get_key(requests::get_key(LATE)).await;
+                ensure!(late.is_err(), "the heir has not missed the newest keys");
                 self.hand_back(&heir).await?;
             }
             Ending::HomeLinkedAgain => {
@@ -156,7 +159,12 @@ impl<'a> Disaster<'a> {
     /// A rotated version, an imported one, a key, a rule and a compromise that only home and one region have.
     async fn add_late_keys(&self) {
         let world = self.world;
-        follow(world, &self.cluster(HEIR), &self.cluster(HOME)).await;
+        // No node answers there until home is restored.
+        let spare = Cluster {
+            site: HOME,
+            machines: slice::from_ref(&world.spare),
+        };
+        follow(world, &self.cluster(HEIR), &spare).await;
         let (admin, app) = (world.caller("admin", HOME), world.caller("app", REGION));
         let request = v1::TransitionRequest {
             request_id: admin.request_id().into(),

@@ -199,9 +199,11 @@ impl Split<'_> {
         }
         within("a suspension", suspend(world, heir)).await?;
         let has_rivalries = sites.len() > 1 && self.rng.random();
-        if has_rivalries {
-            self.act_as_rivals([heir, home]).await?;
-        }
+        let refused = if has_rivalries {
+            self.act_as_rivals([heir, home]).await?
+        } else {
+            Vec::new()
+        };
         // The faults know only the first machines of each site.
         if world.notes.lock().restored.is_none() && self.rng.random_ratio(1, 3) {
             world.count("faults in a split");
@@ -222,8 +224,10 @@ impl Split<'_> {
         if let Some(Mishap::RestoreOld(site) | Mishap::RestoreRecent(site)) = mishap {
             self.restored_home = (site == home).then_some(site);
         }
-        if has_rivalries || self.rng.random() {
-            self.leap(sites).await?;
+        if (has_rivalries || self.rng.random()) && self.leap(sites).await? {
+            for change in &refused {
+                self.make(&self.caller(home), change).await?;
+            }
         }
         self.work(sites, 2..=12).await?;
         self.look(sites).await?;

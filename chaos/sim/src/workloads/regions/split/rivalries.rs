@@ -34,11 +34,13 @@ const RIVALRIES: [Rivalry; 7] = [
 ];
 
 impl Split<'_> {
-    /// Draws one rivalry for each key that both sites have in service. The clocks must leap afterwards.
+    /// Draws one rivalry for each key that both sites have in service. The clocks must leap afterwards. Returns the destructions
+    /// without force that home has refused, as it does until a version has been unused for long.
     pub(super) async fn act_as_rivals(
         &mut self,
         [heir, home]: [usize; 2],
-    ) -> Result<(), Violation> {
+    ) -> Result<Vec<Change>, Violation> {
+        let mut refused = Vec::new();
         let picture = self.record.sites[home].clone();
         let in_service =
             |(key, _): &(&usize, &u32)| picture.state(&Subject::Key(**key)) == Some(State::Active);
@@ -82,10 +84,13 @@ impl Split<'_> {
             };
             for (site, change) in changes {
                 if !self.make(&self.caller(site), &change).await? {
+                    if matches!(change, Change::Step(_, Step::Schedule { force: false })) {
+                        refused.push(change);
+                    }
                     break;
                 }
             }
         }
-        Ok(())
+        Ok(refused)
     }
 }

@@ -133,14 +133,16 @@ impl Split<'_> {
         seen.try_for_each(|(site, picture)| self.record.check_site(*site, picture))
     }
 
-    /// Lets destructions fall due. No call is under way, because a cluster forgets its request ids meanwhile.
-    pub(super) async fn leap(&mut self, sites: &[usize]) -> Result<(), Violation> {
+    /// Lets destructions fall due. No call is under way, because a cluster forgets its request ids meanwhile. Returns whether
+    /// all keys count as unused now.
+    pub(super) async fn leap(&mut self, sites: &[usize]) -> Result<bool, Violation> {
         self.look(sites).await?;
         let days = *LEAPS_DAYS.choose(&mut self.rng).expect("there are some");
         self.trace(&format!("the clocks leap by {days} days"));
         self.world.notes.lock().leap += days * A_DAY;
         sleep(LEAP_TAKES).await;
-        self.look(sites).await
+        self.look(sites).await?;
+        Ok(days > 1)
     }
 
     pub(super) async fn picture_of(&self, site: usize) -> Result<Picture, Violation> {
