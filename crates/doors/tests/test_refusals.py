@@ -9,13 +9,13 @@ from typing import Any, NamedTuple
 
 from botocore.exceptions import ClientError
 from hvac.exceptions import VaultError
-from kmip.core.enums import BlockCipherMode, CryptographicAlgorithm
+from kmip.core.enums import BlockCipherMode, CryptographicAlgorithm, UsageLimitsUnit
 from test_aws import CONTEXT, AwsCase
 from test_azure import AzureCase
 from test_json import JsonCase
 from test_vault import TEXT, VaultCase, b64
 from test_xks import XksCase
-from ttlv import ACTIVE, KmipCase, Refused, T, mask, name, parameters
+from ttlv import ACTIVE, LONG, KmipCase, Refused, T, mask, name, parameters
 
 from cluster import Case, conclave
 
@@ -217,9 +217,11 @@ class Kmip(Table, KmipCase):
     def test_what_only_the_door_refuses(self) -> None:
         self.case, self.caller = self, self.principal
         gcm = parameters(block_cipher_mode=BlockCipherMode.GCM)
+        no_bytes = T.USAGE_LIMITS(T.USAGE_LIMITS_TOTAL(0, kind=LONG), T.USAGE_LIMITS_UNIT(UsageLimitsUnit.BYTE))
         for cause, object_id, reason in [
             ("the usage mask", self.kmip.create(ACTIVE, mask("DECRYPT")), "KEY_PURPOSE"),
             ("a date", self.kmip.create(ACTIVE, T.PROTECT_STOP_DATE(1_000)), "KEY_STATE"),
+            ("the usage limits", self.kmip.create(ACTIVE, no_bytes), "KEY_STATE"),
             ("no such object", "00000000-0000-4000-8000-000000000001", "KEY_NOT_FOUND"),
         ]:
             self.check(cause, [Use("DecryptDataKey", partial(self.kmip, "ENCRYPT", object_id, gcm, T.DATA(b"x")), None)], reason)

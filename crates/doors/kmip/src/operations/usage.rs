@@ -92,6 +92,17 @@ fn left_after(limits: Item<'_>, units: i64) -> Result<i64> {
     })
 }
 
+/// What would be left of `Usage Limits` after one use for so many bytes.
+fn left_after_bytes(limits: Item<'_>, bytes: usize) -> Result<i64> {
+    let unit: UsageUnit = limits.need(Tag::UsageLimitsUnit)?.choice()?;
+    let units = if unit == UsageUnit::Byte {
+        bytes.try_into().unwrap_or(i64::MAX)
+    } else {
+        1
+    };
+    left_after(limits, units)
+}
+
 impl Call<'_> {
     pub(super) async fn usable_in(&self, payload: Item<'_>, usage: Usage) -> Result<Object> {
         check_whole(payload)?;
@@ -133,10 +144,12 @@ impl Call<'_> {
         usage: Usage,
         bytes: usize,
     ) -> Result<Secret> {
+        let limits = object.attributes.get(Tag::UsageLimits);
+        let limits = limits.filter(|_| usage.intent() == DataKeyIntent::Protect);
+        // Before the use, so that the audit log has the refusal.
+        limits.map(|it| left_after_bytes(it, bytes)).transpose()?;
         let material = self.open(object, usage.intent()).await?;
-        if usage.intent() == DataKeyIntent::Protect
-            && object.attributes.get(Tag::UsageLimits).is_some()
-        {
+        if limits.is_some() {
             self.change(&object.id, |object| async move {
                 self.charge(&object, bytes).await
             })
@@ -150,14 +163,9 @@ impl Call<'_> {
             return Ok(());
         };
         let unit: UsageUnit = limits.need(Tag::UsageLimitsUnit)?.choice()?;
-        let units = if unit == UsageUnit::Byte {
-            bytes.try_into().unwrap_or(i64::MAX)
-        } else {
-            1
-        };
         let fields = [
             Tag::UsageLimitsTotal.number(limits.need(Tag::UsageLimitsTotal)?.number()),
-            Tag::UsageLimitsCount.number(left_after(limits, units)?),
+            Tag::UsageLimitsCount.number(left_after_bytes(limits, bytes)?),
             Tag::UsageLimitsUnit.number(unit),
         ];
         let label = label::write(&Attribute::from(Tag::UsageLimits.around(fields)));
