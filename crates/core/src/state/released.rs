@@ -24,30 +24,7 @@ use std::path::Path;
 
 /// The lines of variants and fields that only outcomes and rows have, and that no release has. `Command::since` cannot guard them.
 /// So add a line here only after you have made `apply` check `State::level` before it writes the new thing.
-const GUARDED_IN_APPLY: &[&str] = &[
-    // Only a rule of level 5 bounds new keys.
-    "Refusal.52 QuotaExceeded: struct(2)",
-    // Only a change of level 5 sets a period, or asks the custodians.
-    "Refusal.53 Protection: enum ProtectionRefusal",
-    // `State::is_of_pair` is false below level 5.
-    "Remembered.6 later: option struct RememberedFields(2)",
-    // `State::check_switchover` asks for level 5.
-    "PairRefusal.17 NoKeyring: string",
-    "PairRefusal.18 HasRefused: tuple(2)",
-    // So does `State::check_tried`.
-    "RegionRefusal.42 Untried: string",
-    // So does `Key::check_next_version`.
-    "LimitedThing.16 VersionNumbers: unit",
-    // So does `State::check_proposal`.
-    "PairRefusal.21 IsHome: unit",
-    // So does `State::begin_split`.
-    "PairRefusal.20 InSplit: string",
-    "PairRefusal.22 AwaitsSites: string",
-    // So does `State::decide_in_region`.
-    "PairRefusal.23 BetweenCopies: unit",
-    // Only a change of level 5 gives sites up.
-    "PairRefusal.19 NoSplit: unit",
-];
+const GUARDED_IN_APPLY: &[&str] = &[];
 
 /// Relative to the package, where tests run.
 const RELEASES: &str = "../../chaos/releases";
