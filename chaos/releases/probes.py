@@ -21,7 +21,7 @@ from programs import sha256
 
 # Members that change while nobody changes anything, and sentences for people.
 UNSTEADY = {
-    *("uses", "last_used_at", "used_today", "erased_by_nodes", "nodes", "changed", "sessions", "signed_in_at"),
+    *("uses", "key_use", "last_used_at", "used_today", "erased_by_nodes", "nodes", "changed", "sessions", "signed_in_at"),
     *("explanation", "restrictions", "shares", "warning"),
 }
 # PyKMIP cannot read some others.
