@@ -56,6 +56,8 @@ def main() -> None:
         record(into, Path(folder))
         (into / "commit").write_bytes(subprocess.check_output(["git", "rev-parse", "HEAD"], cwd=ROOT))
         shutil.move(into, HERE)
+    # This fails if the logs lack a kind of change.
+    subprocess.run(["make", "quick-tests", "FILTER=package(conclave-core) and test(released_levels)"], cwd=ROOT, check=True)
     print(f"conclave: commit chaos/releases/{version}, and take the next steps in docs/start/compatibility.md")
 
 

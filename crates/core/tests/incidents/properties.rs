@@ -52,6 +52,19 @@ fn a_reader_cannot_set_properties() {
 }
 
 #[test]
+fn the_part_of_an_update_follows_the_same_rules_alone() {
+    let mut cluster = Cluster::with_rules(&["allow ann read on a"]);
+    let alone = || Change::SetProperties {
+        name: key("a/k"),
+        set: pairs(&[("a", "1")]),
+    };
+    assert!(cluster.write("ann", alone()).is_err());
+    assert_eq!(properties(&cluster), Pairs::default());
+    cluster.must("root", alone());
+    assert_eq!(properties(&cluster), pairs(&[("a", "1")]));
+}
+
+#[test]
 fn a_released_level_has_no_properties() {
     let mut cluster = Cluster::at(Level::FOURTH).joined().initialised();
     assert!(cluster.write("root", creation(&[("a", "1")])).is_err());
