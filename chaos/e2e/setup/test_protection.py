@@ -1,6 +1,7 @@
 """No single person can lose a key (P11). The threat model's table "What one person or machine can do for good" names these tests."""
 
 import os
+import re
 import shutil
 import ssl
 import time
@@ -178,7 +179,10 @@ class Administrator(Case):
             status = who.attempt("conclave status --check")
             said = (status.stdout + status.stderr).decode()
             self.assertNotEqual(status.returncode, 0)
-            self.assertRegex(said, r"ops has asked for 6 destruction\(s\) in all, and the first is final at \d{4}-")
+            named = re.findall(r"ops has asked for the destruction of .* \(audit record (\d+)\), which is final at \d{4}-", said)
+            # A sum appears only if some endings have no line of their own.
+            if len(set(named)) != 6:
+                self.assertRegex(said, r"ops has asked for 6 destruction\(s\) in all, and the first is final at \d{4}-")
             self.assertRegex(said, r"db\.mysql has asked for the deletion of data key \w+ of key db/kmip")
 
     def try_to_get_past_the_custodians(self):
