@@ -89,8 +89,9 @@ def audit(cli: Cluster) -> None:
     key = cli("audit root")["verifier_key"]
     cli.wait_for("audit root --all", lambda _: True)
     cli(f"audit succession --verifier-key {key}")
-    for form in ("", "--format ocsf"):
-        cli(f"audit export {form}")
+    # Nodes write this record up to a minute later. Without the wait, only a slow tour would see its members.
+    cli.wait_for("audit export", lambda it: "certificate" in it.get("record", {}))
+    cli("audit export --format ocsf")
     cli("audit export --out tour.export")
     cli("audit archive --to tour.archive")
     cli(f"audit verify tour.export --archive tour.archive --verifier-key {key}")
