@@ -316,6 +316,21 @@ class Requests(Case):
         self.assertIn("abandoned", leading.ends(well=False))
         self.assertIn("withdrawn", world.person("dave").refused(f"conclave enrol {world.invitation('dave')}"))
 
+    def test_a_join_that_was_meant_for_a_rekey_that_is_given_up_counts_for_the_next(self) -> None:
+        world = self.world(1).plan().start().hold_ceremony()
+        ops, alice, bob = world.ops, world.alice, world.bob
+        ops("custody reshare")
+        alice.spawn("conclave custody attend").says("waiting for bob to join").kill()
+        (identity,) = alice.profile.glob("identity.txt.*")
+        ops.run("conclave custody reshare --give-up")
+        ops("custody reshare")
+        # As if her first request had come only now.
+        alice(f"custody join --identity {identity}")
+        (found,) = set(re.findall(r"the rekey with the fingerprint (\S+)", bob.refused("conclave custody attend")))
+        for attending in [who.spawn(f"conclave custody attend --approve {found}") for who in (alice, bob)]:
+            attending.says("your share is a new one")
+        self.assertEqual((alice.profile / "identity.txt").read_bytes(), identity.read_bytes())
+
     def test_a_replacement_goes_on_only_with_its_nodes_and_gives_a_learner_back(self) -> None:
         world = self.world().plan().start().hold_ceremony()
         ops, new = world.ops, Node(world, "kms4")

@@ -16,6 +16,7 @@ use crate::files;
 use conclave_client::v1::{self, Handover, HandoverKind};
 use conclave_crypto::{ShareFile, recipient_of};
 use conclave_pki::{fingerprint, fingerprint_of_digest};
+use std::path::PathBuf;
 
 const QUESTION: &str =
     "Does each of these custodians see the same fingerprint, and do you approve?";
@@ -162,10 +163,23 @@ impl Attendee<'_> {
         } else if own.recipient == recipient {
             // `conclave enrol` has joined with it.
             shares::read(usual)?
+        } else if let Some(earlier) = self.unused_identity_of(&own.recipient).await {
+            // A join names no rekey. If another one has taken the place of that for which it was meant, it counts there.
+            shares::read(&earlier)?
         } else {
             return Ok(false);
         };
         files::replace(&paths.identity, &file).map(|()| true)
+    }
+
+    async fn unused_identity_of(&self, recipient: &str) -> Option<PathBuf> {
+        for path in self.shares.unused_identities() {
+            let found = read_recipient(self.context.dialog, &path).await;
+            if found.is_ok_and(|found| found == recipient) {
+                return Some(path);
+            }
+        }
+        None
     }
 
     /// Gives the share to the voter with the lowest id, which collects all approvals. Returns what is missing for that.

@@ -8,9 +8,10 @@ use crate::files;
 use conclave_core::{SetId, sha256};
 use conclave_crypto::ShareFile;
 use conclave_input::{Input, Kind};
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
 pub(super) struct Shares(pub(super) SharePaths);
@@ -49,6 +50,13 @@ impl Shares {
     /// Returns the files of a set, if both lie beside the usual ones.
     pub(super) fn of_set(&self, set: &[u8]) -> Option<SharePaths> {
         Some(self.paths_of(set)).filter(|paths| paths.share.exists() && paths.identity.exists())
+    }
+
+    /// Returns the identities that were made for a rekey, and that have got no share.
+    pub(super) fn unused_identities(&self) -> impl Iterator<Item = PathBuf> {
+        let all = of_sets(&self.0.identity).map(|(set, _)| self.paths_of(&set));
+        all.filter(|paths| !paths.share.exists())
+            .map(|paths| paths.identity)
     }
 
     /// Gives these files the usual names. `before` is the set of the files that have these names now.
@@ -109,18 +117,22 @@ pub(super) fn delete(files: &SharePaths) -> Result<(), Error> {
         })
 }
 
-/// Returns whether a file beside this one has its name with a set's id, and the same content.
-fn has_copy(path: &Path) -> bool {
-    let (Ok(own), Ok(all)) = (read(path), fs::read_dir(path.with_file_name("."))) else {
-        return false;
+/// Returns the files beside this one that have its name with a set's id, in the order of these ids.
+fn of_sets(path: &Path) -> impl Iterator<Item = (Vec<u8>, PathBuf)> {
+    let beside = fs::read_dir(path.with_file_name(".")).into_iter().flatten();
+    let with_set = |other: PathBuf| {
+        let set = hex::decode(other.extension()?.to_str()?).ok()?;
+        let is_of_set = set.len() == size_of::<SetId>() && other.file_stem() == path.file_name();
+        is_of_set.then_some((set, other))
     };
-    all.flatten().map(|entry| entry.path()).any(|other| {
-        let is_of_set = other
-            .extension()
-            .is_some_and(|ending| ending.len() == 2 * size_of::<SetId>());
-        is_of_set
-            && other.file_stem() == path.file_name()
-            && read(&other).is_ok_and(|bytes| bytes == own)
+    let found = beside.flatten().filter_map(|entry| with_set(entry.path()));
+    found.collect::<BTreeMap<_, _>>().into_iter()
+}
+
+/// Returns whether a file of a set has the same content as this one.
+fn has_copy(path: &Path) -> bool {
+    read(path).is_ok_and(|own| {
+        of_sets(path).any(|(_, other)| read(&other).is_ok_and(|bytes| bytes == own))
     })
 }
 
