@@ -114,6 +114,7 @@ class FromOpenBao(OpenBaoCase, VaultCase):
         here, there = self.transit.read_key("settings"), self.old.read_key("settings")
         differences = {name for name in there if here.get(name) != there[name]} - {"keys", "backup_info"}
         self.assertEqual((differences, list(here["keys"])), ({"exportable", "allow_plaintext_backup", "imported_key"}, list(there["keys"])))
+        self.assertRaises(InvalidRequest, self.transit.update_key_configuration, "settings", min_decryption_version=1)
 
     def test_a_second_run_follows_a_trim_names_differences_and_revives_nothing(self) -> None:
         for name in ["trimmed", "ended", "loosened", "Twin", "twin", "guarded", "published"]:

@@ -121,7 +121,10 @@ pub(crate) fn min_encryption_version(key: &Key) -> u32 {
 
 /// 0 if the key was never trimmed. A trimmed version counts again if its destruction is taken back.
 pub(crate) fn min_available_version(key: &Key) -> u32 {
-    let mut versions = key.versions.iter();
+    // A key that was moved from Vault begins with a placeholder for each version that Vault had trimmed.
+    let first_moved = key.versions.iter().position(|it| it.imported);
+    let placeholders = first_moved.filter(|_| is_from_vault(key)).unwrap_or(0);
+    let mut versions = key.versions.iter().skip(placeholders);
     let first =
         versions.find(|it| !matches!(it.state(), KeyState::DestroyScheduled | KeyState::Destroyed));
     noted_number(key, MIN_AVAILABLE_VERSION).min(first.map_or(u32::MAX, |it| it.number))
