@@ -145,14 +145,13 @@ class LostHome(Case):
         home.share("pay", "eu", "1m")
         until(lambda: self.opens(lost, region, home) and self.opens(newer, region, home))
 
-    @slow
     def test_the_compromise_of_a_lost_version_spares_other_material_with_its_number(self):
         """Only a backup from before the keyring was shared makes a restored home repeat a number."""
         home = self.start_home()
         home("backup take --out ../backup")
         region = self.region_of(home, "eu", "5s")
         key = home("audit root")["verifier_key"]
-        for line in f"rotate {KEY}", f"rotate {KEY}", f"compromise {KEY} --version 2":
+        for line in f"rotate {KEY}", f"rotate {KEY}", f"compromise {KEY} --version 2", f"disable {KEY} --version 1":
             home(f"key {line}")
         self.running["home"].close()
         restore(self.folder / "home", f"--file backup --verifier-key {key} --accept-loss")
@@ -160,7 +159,7 @@ class LostHome(Case):
         until(lambda: home.attempt(f"key rotate {KEY}").returncode == 0)
         home.link("eu", region)
         until(lambda: "other material" in (region.status()["problem"] or ""))
-        self.assertEqual([it["state"] for it in home(f"key get {KEY}")["versions"]], ["ACTIVE"] * 2)
+        self.assertEqual([it["state"] for it in home(f"key get {KEY}")["versions"]], ["DISABLED", "ACTIVE"])
 
     def test_custodians_see_what_they_erase(self):
         home = self.start_home()

@@ -329,6 +329,21 @@ fn check_version(
 }
 
 impl KeyCopy {
+    /// Keeps the versions whose state can change home's in a merge. `None` if no such version has material.
+    pub fn with_changed_versions(mut self) -> Option<Self> {
+        self.versions.retain(|(_, version)| {
+            let is_changed =
+                version.state != KeyState::Active || version.later.later.past != Past::default();
+            is_changed && version.wrapped.is_some()
+        });
+        (!self.versions.is_empty()).then_some(self)
+    }
+
+    /// One copy for each version that has material.
+    pub fn by_version(self) -> Vec<Self> {
+        self.pieces(0, false)
+    }
+
     /// The versions that have material, and perhaps the destroyed ones: newest first, in pieces of about `bytes` each.
     pub(crate) fn pieces(mut self, bytes: usize, with_destroyed: bool) -> Vec<Self> {
         let last = self.versions.last().map(|(number, _)| *number);

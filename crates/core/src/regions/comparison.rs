@@ -3,7 +3,7 @@
 use super::claim::{Claim, SignedClaim};
 use super::encoded::encoded;
 use crate::codec::{self, Later};
-use crate::ids::{ClusterId, DataKeyId, Fingerprint, KeyId, Revision, TimeMs};
+use crate::ids::{ClusterId, DataKeyId, Fingerprint, KeyId, Revision, TimeMs, VersionNumber};
 use crate::merge::{Basis, DataKeyFacts, KeyBase, KeyFacts, RuleBase};
 use crate::names::{KeyName, KeyringName};
 use crate::rules::{Identity, Rule};
@@ -109,6 +109,18 @@ pub struct SiteProof {
     /// It was signed before any new secrets.
     pub takeover: Option<SignedClaim>,
     pub later: Later<()>,
+}
+
+impl StatesPage {
+    /// Home then keeps its own states of these versions.
+    pub fn leave_out(&mut self, versions: &BTreeSet<(KeyId, VersionNumber)>) {
+        let States::Keys(keys, _) = &mut self.states else {
+            return;
+        };
+        for KeyFacts { id, lives, .. } in keys.iter_mut().map(|key| &mut key.facts) {
+            lives.retain(|part, _| part.is_none_or(|number| !versions.contains(&(*id, number))));
+        }
+    }
 }
 
 impl RuleRange {

@@ -8,7 +8,7 @@ use super::keys::encrypt;
 use super::parting::{Decision, forget, give_up, leave, link_again, take_over};
 use super::restore::{lose_and_restore, take_backup};
 use super::votes::require_signatures;
-use super::{keys, opening};
+use super::{keys, opening, repeated_number};
 use crate::invariants::regions::logs_and_disks;
 use crate::plan::{HEALING, Stream, rng};
 use crate::world::machine::Machine;
@@ -38,6 +38,8 @@ enum Ending {
     /// The restored home revokes a key. Then one region takes over, and the other follows it.
     HomeLost,
     HomeLinkedAgain,
+    /// The backup is from before the keyrings were shared, so the restored home gives a lost version's number to other material.
+    HomeRepeatsNumber,
     RegionLinkedAgain(Option<Decision>),
     RestoredRegionTakesOver,
 }
@@ -47,11 +49,15 @@ pub(super) struct Disaster<'a> {
     ending: Ending,
     /// The site that is lost.
     site: usize,
+    backup_after: Duration,
     backup: Vec<v1::BackupPiece>,
+    /// How many records of the audit log the restore gets.
+    records: usize,
 }
 
 impl<'a> Disaster<'a> {
-    pub(super) async fn prepare(world: &'a World) -> Self {
+    /// Call this before the regions are linked.
+    pub(super) async fn draw(world: &'a World) -> Self {
         let mut rng = rng(world.plan.seed, Stream::Backups);
         let (ending, site) = match rng.random_range(0..8) {
             0 => (
@@ -60,16 +66,31 @@ impl<'a> Disaster<'a> {
             ),
             1 => (Ending::RegionLinkedAgain(Some(Decision::Erase)), REGION),
             2 => (Ending::RestoredRegionTakesOver, REGION),
-            3..6 => (Ending::HomeLost, HOME),
+            3..=5 => (Ending::HomeLost, HOME),
+            7 if world.plan.upgrades.is_empty() => (Ending::HomeRepeatsNumber, HOME),
             _ => (Ending::HomeLinkedAgain, HOME),
         };
-        sleep(rng.random_range(Duration::ZERO..world.plan.length.saturating_sub(HEALING))).await;
-        let backup = take_backup(world, site).await;
+        let (backup, records) = if matches!(ending, Ending::HomeRepeatsNumber) {
+            let backup = take_backup(world, HOME).await;
+            (backup, logs_and_disks::leaves(&world.sites[HOME]).len())
+        } else {
+            (Vec::new(), usize::MAX)
+        };
         Self {
             world,
             ending,
             site,
+            backup_after: rng
+                .random_range(Duration::ZERO..world.plan.length.saturating_sub(HEALING)),
             backup,
+            records,
+        }
+    }
+
+    pub(super) async fn prepare(&mut self) {
+        if self.backup.is_empty() {
+            sleep(self.backup_after).await;
+            self.backup = take_backup(self.world, self.site).await;
         }
     }
 
@@ -94,10 +115,16 @@ impl<'a> Disaster<'a> {
         for site in 0..world.sites.len() {
             require_signatures(world, &Cluster::of(world, site)).await;
         }
+        if matches!(self.ending, Ending::HomeRepeatsNumber) {
+            repeated_number::end_versions(world).await;
+        }
         if self.site == HOME {
             self.add_late_keys().await;
         }
-        lose_and_restore(world, self.site, &self.backup, usize::MAX).await?;
+        lose_and_restore(world, self.site, &self.backup, self.records).await?;
+        if matches!(self.ending, Ending::HomeRepeatsNumber) {
+            return repeated_number::return_region(world, &self.cluster(REGION)).await;
+        }
         if self.site == HOME {
             self.revoke_at_restored_home().await?;
         } else {
@@ -132,6 +159,7 @@ impl<'a> Disaster<'a> {
                 self.hand_back(&home).await?;
                 give_up(world, &home).await;
             }
+            Ending::HomeRepeatsNumber => unreachable!("it has ended above"),
             Ending::RegionLinkedAgain(decision) => {
                 forget(world, &region, &home).await;
                 link_again(world, &region, &home, decision).await;

@@ -32,6 +32,9 @@ pub(super) async fn found(world: &World) {
     for name in KEYS.into_iter().chain([LEAKED]) {
         create(world, &admin, name).await;
     }
+}
+
+pub(super) async fn link_all(world: &World) {
     let home = &Cluster::of(world, HOME);
     let regions = (1..world.sites.len()).map(|site| Cluster::of(world, site));
     join_all(regions.map(async |region| {

@@ -1,11 +1,12 @@
-//! Creates, rotates, imports and uses the keys of a run with regions.
+//! Creates, rotates, imports, uses and destroys the keys of a run with regions.
 
 use super::admin::Admin;
 use super::cluster::until_done;
+use crate::plan::A_DAY;
 use crate::world::orders::Order;
 use crate::world::orders::import::Import;
-use crate::world::regions::World;
 use crate::world::regions::keys::ROTATED;
+use crate::world::regions::{HOME, World};
 use conclave_client::{Client, ClientError, v1};
 use conclave_core::KeyName;
 
@@ -71,4 +72,25 @@ pub(super) fn import(world: &World) {
     {
         world.count("import with regions");
     }
+}
+
+/// Returns when home has certified the destruction. Version 0 is the whole key.
+pub(super) async fn destroy(world: &World, name: &str, version: u32) {
+    let admin = world.caller("admin", HOME);
+    let request = v1::ScheduleKeyDestructionRequest {
+        request_id: admin.request_id().into(),
+        name: name.to_owned(),
+        version,
+        waiting_period: A_DAY.try_into().ok(),
+        force: true,
+    };
+    until_done(world, || admin.schedule_key_destruction(request.clone())).await;
+    world.notes.lock().leap += A_DAY;
+    let request = v1::GetDestructionCertificateRequest {
+        name: name.to_owned(),
+        version,
+        ..Default::default()
+    };
+    until_done(world, || admin.get_destruction_certificate(request.clone())).await;
+    world.count("destruction certified for regions");
 }

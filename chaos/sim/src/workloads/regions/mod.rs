@@ -13,12 +13,13 @@ mod opening;
 pub(crate) mod pair;
 mod pair_keys;
 mod parting;
+mod repeated_number;
 mod restore;
 mod split;
 mod votes;
 
 use crate::invariants::regions::logs_and_disks;
-use crate::plan::{A_DAY, Stream, rng};
+use crate::plan::{Stream, rng};
 use crate::world::orders::Order;
 use crate::world::regions::keys::{
     DESTROYED, KEYRINGS, KEYS, PORTAL_RULE, ROTATED, SUSPENDED, UNSHARED,
@@ -29,7 +30,7 @@ use admin::Admin;
 use cluster::until_done;
 use conclave_client::{Client, ClientError, v1};
 use disaster::Disaster;
-use founding::{found, share};
+use founding::{found, link_all, share};
 use futures::future::{join, join_all, join3, join5};
 use keys::encrypt;
 use opening::is_passing;
@@ -67,17 +68,20 @@ pub(crate) async fn run(world: &World) {
 }
 
 async fn run_with_disaster(world: &World) {
+    let mut disaster = Box::pin(Disaster::draw(world)).await;
+    Box::pin(link_all(world)).await;
     let preparation = async {
         levels::raise(world).await;
-        Disaster::prepare(world).await
+        disaster.prepare().await;
     };
-    let (disaster, ()) = join(preparation, Box::pin(work(world))).await;
+    join(preparation, Box::pin(work(world))).await;
     if let Some(blobs) = judge(world).await {
         Box::pin(disaster.strike(&blobs)).await;
     }
 }
 
 async fn run_with_pair(world: &World) {
+    Box::pin(link_all(world)).await;
     let ledger = Ledger::draw(world.plan.seed);
     world.trace.line(elapsed(), &format!("pair: {ledger:?}"));
     Box::pin(ledger.share(world)).await;
@@ -123,7 +127,8 @@ async fn judge(world: &World) -> Option<Vec<Vec<u8>>> {
         }
     }
     let blobs = logs_and_disks::blobs(world);
-    destroy(world).await;
+    // P6: when home certifies a destruction, no disk of a region has the material.
+    keys::destroy(world, DESTROYED, 0).await;
     logs_and_disks::check_erased(world, &blobs);
     // Home's log takes a region's root at intervals.
     while !sites()
@@ -335,24 +340,4 @@ async fn rotate(world: &World) {
         }
         sleep(10 * PAUSE).await;
     }
-}
-
-/// P6: when home certifies a destruction, no disk of a region has the material.
-async fn destroy(world: &World) {
-    let (admin, name) = (world.caller("admin", HOME), DESTROYED.to_owned());
-    let request = v1::ScheduleKeyDestructionRequest {
-        request_id: admin.request_id().into(),
-        name: name.clone(),
-        waiting_period: A_DAY.try_into().ok(),
-        force: true,
-        ..Default::default()
-    };
-    until_done(world, || admin.schedule_key_destruction(request.clone())).await;
-    world.notes.lock().leap = A_DAY;
-    let request = v1::GetDestructionCertificateRequest {
-        name,
-        ..Default::default()
-    };
-    until_done(world, || admin.get_destruction_certificate(request.clone())).await;
-    world.count("destruction certified for regions");
 }

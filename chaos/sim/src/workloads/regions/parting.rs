@@ -92,7 +92,7 @@ pub(super) async fn link_again(
     share_all(world, region, home).await;
 }
 
-async fn hand_back(world: &World, region: &Cluster<'_>, home: &Cluster<'_>) {
+pub(super) async fn hand_back(world: &World, region: &Cluster<'_>, home: &Cluster<'_>) {
     let mut links = home.links(world).await.regions.into_iter();
     let link = links.find(|link| link.name == world.sites[region.site].name);
     // If the region has erased its keys already, the check after the run says so.

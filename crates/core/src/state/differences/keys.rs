@@ -52,7 +52,7 @@ impl Comparison<'_> {
             BaseOf::Outdated => return self.lacking_versions(key, theirs).collect(),
         };
         let none = BTreeSet::new();
-        let mut found = merge_key(&merge::Keys {
+        let merged = merge_key(&merge::Keys {
             base,
             home: &ours,
             returning: facts,
@@ -62,7 +62,9 @@ impl Comparison<'_> {
             is_wrapping: &|part| keys.wraps_data_keys(facts.id, part),
             is_free: &|name| name.keyring() == *self.keyring && keys.spelling_of(name).is_none(),
         });
-        found.extend(self.lacking_versions(key, theirs));
+        let merged = merged.into_iter().map(|it| self.spare_own_version(key, it));
+        let found = merged.chain(self.lacking_versions(key, theirs));
+        let mut found: Vec<_> = found.collect();
         if found.iter().any(|it| it.effect.stops(key.info.primary)) {
             let words =
                 "its primary version will no longer protect data. Rotate the key after the merge";

@@ -3,6 +3,7 @@
 mod base;
 mod data_keys;
 mod keys;
+mod repeated_numbers;
 mod rules;
 
 use super::State;

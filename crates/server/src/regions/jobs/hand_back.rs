@@ -8,12 +8,15 @@ use crate::error::ServiceError;
 use crate::limits::{
     COMPARE_REST_FACTOR, HAND_BACK_CONFLICT_PAUSE, HAND_BACK_PAUSE, LINK_COMMIT_PATIENCE,
 };
+use conclave_core::keys::KeyCopy;
 use conclave_core::limits::DIFFERENCE_BYTES_MAX;
 use conclave_core::regions::{
     Cursor, Decision, HandBack, Home, LinkEvent, MergeRequest, PairProof, PossessionProof, Reply,
     StatesCursor, Update,
 };
-use conclave_core::{Body, Command, Feature, Fingerprint, KeyId, KeyringName, Later, Revision};
+use conclave_core::{
+    Body, Command, Feature, Fingerprint, KeyId, KeyringName, Later, Revision, VersionNumber,
+};
 use conclave_keystore::{LinkKeys, exits};
 use conclave_proto::peer::v1::HandBackReply;
 use conclave_raft::Replica;
@@ -50,6 +53,8 @@ pub(super) struct Pass<'a> {
     connection: Connection,
     /// The keys of which home has something else under the same number or label.
     conflicts: BTreeSet<KeyId>,
+    /// A merge knows versions only by their numbers, so it must not get the states of these.
+    conflicting_versions: BTreeSet<(KeyId, VersionNumber)>,
     proofs: Vec<PossessionProof>,
 }
 
@@ -67,12 +72,14 @@ impl<'a> Pass<'a> {
             home,
             connection,
             conflicts: BTreeSet::new(),
+            conflicting_versions: BTreeSet::new(),
             proofs: Vec::new(),
         }
     }
 
     pub(super) async fn run(mut self) -> Result<(), Problem> {
         if self.replica.with_state(|state| state.has(Feature::Merges)) {
+            self.find_conflicting_versions().await?;
             self.check_nobody_must_vote().await?;
             self.send_states(false).await?;
         }
@@ -130,6 +137,42 @@ impl<'a> Pass<'a> {
         Ok(self.conflicts.is_empty())
     }
 
+    /// Home answers for a whole item, so each version of a conflicting item is compared again by itself.
+    async fn find_conflicting_versions(&mut self) -> Result<(), Problem> {
+        for (keyring, items) in requests(self.replica, self.home) {
+            let changed = items.into_iter().filter_map(|item| {
+                let Update::Key(copy) = item else { return None };
+                copy.with_changed_versions()
+            });
+            for copy in self.conflicting(keyring, changed.collect()).await? {
+                for single in copy.by_version() {
+                    let version = (single.info.id, single.versions[0].0);
+                    if !self.conflicting(keyring, vec![single]).await?.is_empty() {
+                        self.conflicting_versions.insert(version);
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the copies under whose numbers home has other material.
+    async fn conflicting(
+        &mut self,
+        keyring: &KeyringName,
+        copies: Vec<KeyCopy>,
+    ) -> Result<Vec<KeyCopy>, Problem> {
+        if copies.is_empty() {
+            return Ok(copies);
+        }
+        let items = copies.iter().map(|copy| Update::Key(copy.clone().into()));
+        let reply = self.send_digests(keyring, items.collect()).await?;
+        let found = (0..)
+            .zip(copies)
+            .filter(|(place, _)| reply.conflicting.contains(place));
+        Ok(found.map(|(_, copy)| copy).collect())
+    }
+
     /// Fails if material must go to home, and the custodians have not agreed. They then see the difference, before anything of it is merged.
     async fn check_nobody_must_vote(&mut self) -> Result<(), Problem> {
         let began = Instant::now();
@@ -155,9 +198,11 @@ impl<'a> Pass<'a> {
         let (mut lines, mut count, mut bytes) = (Vec::new(), 0, 0);
         let mut next = Some(StatesCursor::START);
         while let Some(cursor) = next {
-            let Some((page, after)) = self.replica.with_state(|it| it.states_page(&cursor)) else {
+            let Some((mut page, after)) = self.replica.with_state(|it| it.states_page(&cursor))
+            else {
                 break;
             };
+            page.leave_out(&self.conflicting_versions);
             let (link, keys) = self.link()?;
             let later = Later::default();
             let request = MergeRequest {
@@ -251,9 +296,7 @@ impl<'a> Pass<'a> {
         keyring: &KeyringName,
         items: Vec<Update>,
     ) -> Result<(Vec<Update>, Vec<u8>), Problem> {
-        let mut digests = items.clone();
-        self.context.unsealed()?.put_digests(&mut digests)?;
-        let reply = self.send(keyring, digests, Vec::new()).await?;
+        let reply = self.send_digests(keyring, items.clone()).await?;
         let mut lacking = Vec::new();
         for (place, item) in (0..).zip(items) {
             if reply.conflicting.contains(&place) {
@@ -269,6 +312,15 @@ impl<'a> Pass<'a> {
             }
         }
         Ok((lacking, reply.receiving_key.into()))
+    }
+
+    async fn send_digests(
+        &mut self,
+        keyring: &KeyringName,
+        mut items: Vec<Update>,
+    ) -> Result<HandBackReply, Problem> {
+        self.context.unsealed()?.put_digests(&mut items)?;
+        self.send(keyring, items, Vec::new()).await
     }
 
     async fn send(

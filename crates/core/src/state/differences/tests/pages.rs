@@ -194,6 +194,25 @@ fn a_page_changes_nothing_outside_its_keyring() {
 }
 
 #[test]
+fn a_destruction_only_disables_what_an_unaware_home_has_made_after_its_restore() {
+    let unaware = BaseOf::UnawareHome(Revision(5));
+    for (base, restored_at, expected) in [
+        (unaware, 9, KeyState::Disabled),
+        (unaware, 10, KeyState::DestroyScheduled),
+        (BaseOf::Home, 9, KeyState::DestroyScheduled),
+    ] {
+        let mut home = home();
+        home.shared.places.unlisted_until = Some(TimeMs(restored_at));
+        let destroyed = key(&home, |key| put(key, Some(1), KeyState::Destroyed));
+        let found = compare(&home, base, TimeMs(0), &destroyed);
+        let (Effect::Life(_, life) | Effect::Destroyed(_, life, _)) = found[0].effect else {
+            panic!("{found:?}");
+        };
+        assert_eq!(life.state, expected, "{found:?}");
+    }
+}
+
+#[test]
 fn what_a_region_has_no_material_of_does_not_come_back() {
     let home = home();
     for (state, count) in [(KeyState::Active, 1), (KeyState::Destroyed, 0)] {
