@@ -68,7 +68,8 @@ def then(line: str, question: str) -> Use:
     def use(world: World, path: str) -> object:
         new = world.fresh()
         world.call(fill(world, line.replace("{new}", new), path))
-        return world.cli.data(question.format(new=new)).replace(new.encode(), b"")
+        answer = world.cli(question.format(new=new))
+        return {member: it for member, it in answer.items() if member not in {"name", "key", "key_id"}}
 
     return use
 

@@ -91,7 +91,7 @@ class Site:
             if "--approve" not in str(refusal):
                 raise
         self.vote(f"{line} --approve")
-        return self(line)
+        return self.status()
 
     def cut_off(self, home: "Site") -> None:
         """The region keeps its leases, and calls a wrong port."""

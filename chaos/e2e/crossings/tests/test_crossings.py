@@ -21,6 +21,8 @@ from sites import Site
 from slow_rows import SLOW_ROWS
 
 CHOSEN = [it for it in ROWS + SLOW_ROWS * ALL_TESTS if re.search(os.environ.get("ROWS", ""), it.name)]
+# Each row has a keyring. A region takes 128, and the development cluster shares some of its own.
+SHARED_KEYRINGS_MAX = 120
 ON_ALL_KEYRINGS = ("access credential create",)
 # A login works only in the site that has made it (docs/operate/switchover.md).
 LOGINS = ("vault LogIn", "vault Create a token")
@@ -93,10 +95,14 @@ class Crossings(unittest.TestCase):
             self.judge(it, facts, True)
 
     def test_while_a_region_is_silent(self):
-        cli = self.enterContext(dev_cluster(regions=1))
-        home, region = Site.of(cli), Site.of(cli, "region1")
+        rows = [it for it in CHOSEN if not it.lends]
+        for first in range(0, len(rows), SHARED_KEYRINGS_MAX):
+            with dev_cluster(regions=1) as cli:
+                self.act_while_silent(Site.of(cli), Site.of(cli, "region1"), rows[first : first + SHARED_KEYRINGS_MAX])
+
+    def act_while_silent(self, home: Site, region: Site, rows: list) -> None:
         stage = Stage(home)
-        scenes = scenes_on(stage, [it for it in CHOSEN if not it.lends])
+        scenes = scenes_on(stage, rows)
         for it in scenes:
             it.with_approval("region share {ring} region1 --lease 1h")
         until(lambda: region.leased() >= {it.ring for it in scenes})
