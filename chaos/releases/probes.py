@@ -21,9 +21,11 @@ from programs import sha256
 
 # Members that change while nobody changes anything, and sentences for people.
 UNSTEADY = {
-    *("uses", "key_use", "last_used_at", "used_today", "erased_by_nodes", "nodes", "changed", "sessions", "signed_in_at"),
+    *("uses", "last_used_at", "used_today", "erased_by_nodes", "nodes", "changed", "sessions", "signed_in_at"),
     *("explanation", "restrictions", "shares", "warning"),
 }
+# These only beside another member: the sentence of a difference in a cloud, and the count of a key's uses, which the probes raise.
+UNSTEADY_BESIDE = {"text": "kind", "items": "data_keys"}
 # PyKMIP cannot read some others.
 KMIP_ATTRIBUTES = ["Name", "State", "Object Type", "Cryptographic Algorithm", "Cryptographic Usage Mask", "Initial Date", "Activation Date"]
 
@@ -38,8 +40,8 @@ def b64url(data: bytes) -> str:
 
 def steady(value: Any) -> Any:
     if isinstance(value, dict):
-        # The text of a rule is data. That of a difference in a cloud is a sentence.
-        return {name: steady(it) for name, it in value.items() if name not in UNSTEADY and not (name == "text" and "kind" in value)}
+        unsteady = UNSTEADY | {name for name, beside in UNSTEADY_BESIDE.items() if beside in value}
+        return {name: steady(it) for name, it in value.items() if name not in unsteady}
     return [steady(it) for it in value] if isinstance(value, list) else value
 
 
