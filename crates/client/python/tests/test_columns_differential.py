@@ -3,10 +3,9 @@
 import os
 import subprocess
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack
 from functools import partial
-from typing import Any
+from typing import Any, Self
 from unittest import mock
 
 from cluster import Case, ClusterCase
@@ -106,16 +105,19 @@ def _session_source(query: Any) -> _source.Source:
     return _source.Source.of(query.session.connection())
 
 
-@contextmanager
-def _callable_searches() -> Iterator[None]:
-    def parameter(key: None, search: Any, **options: Any) -> Any:
-        return bindparam(key, callable_=partial(list, search), **options)
+class _CallableSearches(ExitStack):
+    """Like a patch, this can be entered more than once."""
 
-    def search_in(operand: Any) -> Any:
-        return operand.callable.args[0] if isinstance(getattr(operand, "callable", None), partial) else None
+    def __enter__(self) -> Self:
+        def parameter(key: None, search: Any, **options: Any) -> Any:
+            return bindparam(key, callable_=partial(list, search), **options)
 
-    with mock.patch.object(_types, "bindparam", parameter), mock.patch.object(_expressions, "_search_in", search_in):
-        yield
+        def search_in(operand: Any) -> Any:
+            return operand.callable.args[0] if isinstance(getattr(operand, "callable", None), partial) else None
+
+        self.enter_context(mock.patch.object(_types, "bindparam", parameter))
+        self.enter_context(mock.patch.object(_expressions, "_search_in", search_in))
+        return self
 
 
 def _all_versions(_source: object, _cell: object, start: int, end: int) -> range:
@@ -125,7 +127,7 @@ def _all_versions(_source: object, _cell: object, start: int, end: int) -> range
 FAULTS: dict[str, Any] = {
     "a write is not read back": mock.patch.object(_model.Model, "check_stored", _nothing),
     "a row is read again over the session's connection": mock.patch.object(_loading, "_source", _session_source),
-    "a search is a callable, which a lambda caches": _callable_searches(),
+    "a search is a callable, which a lambda caches": _CallableSearches(),
     "a placeholder can be hashed": mock.patch.object(_types.Ciphertext, "__hash__", object.__hash__),
     "a unique constraint on ciphertext is accepted": mock.patch.object(_rules, "check_table", _nothing),
     "uniqueness ends at a rotation": mock.patch.object(_unique, "_check", _nothing),

@@ -141,6 +141,17 @@ class Surprises(OutcomeCase):
             rows = [{"id": 1, "name": "Bob"}]
             self.assertRaisesRegex(ColumnError, "cannot change `who`", session.bulk_update_mappings, User, rows)
 
+    def test_many_models_of_a_table_do_not_widen_the_check_of_another_class(self) -> None:
+        """PostgreSQL selects at most 1664 columns."""
+        for number in (1, 2):
+            self.store(self.model()(id=number, email="ann"))
+        Other = self.world.model("Other", __tablename__="users", **key())
+        with self.world.session() as session:
+            session.get_one(Other, 1).id = 3
+            self.world.sent.clear()
+            self.assertRaisesRegex(ColumnError, "cannot change `id`", session.flush)
+        self.assertEqual(max(statement.count("users.id AS") for statement in self.world.sent), 1)
+
     def test_no_list_of_rows_changes_a_primary_key(self) -> None:
         User = self.model()
         statement = update(User).where(User.id == bindparam("old")).execution_options(dml_strategy="core_only")

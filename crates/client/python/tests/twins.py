@@ -11,7 +11,7 @@ from sqlalchemy import JSON, Engine, create_engine, event, make_url, text
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
 
 from conclave import Client
-from conclave.sqlalchemy import encrypted
+from conclave.sqlalchemy import _other_classes, encrypted
 
 CANARY = "canary"
 """Is part of each text that a program puts into an encrypted column."""
@@ -32,7 +32,7 @@ class World:
         self._engines: list[Engine] = []
         base: Any = type("Base", (DeclarativeBase,), {})
         self.base = base
-        stack.callback(self.base.registry.dispose)
+        stack.callback(self._dispose)
         self.engine = self.database()
         if client:
             client.create_key(self.data_key)
@@ -88,6 +88,13 @@ class World:
         """Where the canary is: in statements, and in the files of SQLite. PostgreSQL has only what it was sent."""
         files = [str(file) for file in self._folder.iterdir() if CANARY.encode() in file.read_bytes()]
         return [*files, *(statement for statement in self.sent if CANARY in statement)]
+
+    def _dispose(self) -> None:
+        """Otherwise an update would check the models of all earlier worlds."""
+        for fields in _other_classes._bound.values():
+            for field in [it for it in fields if it.mapper.registry is self.base.registry]:
+                del fields[field]
+        self.base.registry.dispose()
 
     def _note(self, _connection: object, _cursor: object, statement: str, parameters: Any, *_: object) -> None:
         self.sent.append(f"{statement} {_unwrapped(parameters)}")

@@ -124,10 +124,13 @@ def _has_changed(state: State, link: Link) -> bool:
 def _read(source: Source, mapper: Mapper[Any], identity: Identity, found: Sequence[Link]) -> dict[Link, object]:
     if not found:
         return {}
-    statement = select(*(link.column.label(None) for link in found)).select_from(mapper.persist_selectable)
+    # With a model for each tenant, a column has more links than a SELECT has room for.
+    columns = {link.column: link.column.label(None) for link in found}
+    statement = select(*columns.values()).select_from(mapper.persist_selectable)
     same = (column == value for column, value in zip(mapper.primary_key, identity, strict=True))
     row: Iterable[object] = source.execute(statement.where(*same).with_for_update()).first() or ()
-    return dict(zip(found, row, strict=False))
+    values = dict(zip(columns, row, strict=False))
+    return {link: values[link.column] for link in found if link.column in values}
 
 
 def _has_value(source: Source, mapper: Mapper[Any], identity: Identity, link: Link) -> bool:
