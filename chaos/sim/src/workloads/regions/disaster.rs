@@ -66,8 +66,8 @@ impl<'a> Disaster<'a> {
             ),
             1 => (Ending::RegionLinkedAgain(Some(Decision::Erase)), REGION),
             2 => (Ending::RestoredRegionTakesOver, REGION),
-            3..=5 => (Ending::HomeLost, HOME),
-            7 if world.plan.upgrades.is_empty() => (Ending::HomeRepeatsNumber, HOME),
+            3..6 => (Ending::HomeLost, HOME),
+            6 if world.plan.upgrades.is_empty() => (Ending::HomeRepeatsNumber, HOME),
             _ => (Ending::HomeLinkedAgain, HOME),
         };
         let (backup, records) = if matches!(ending, Ending::HomeRepeatsNumber) {

@@ -10,6 +10,7 @@ use crate::world::regions::{HOME, World};
 use anyhow::{Result, ensure};
 use conclave_checker::requests;
 use conclave_client::v1::{self, KeyState};
+use futures::future::{Either, select};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -38,11 +39,16 @@ pub(super) async fn return_region(world: &World, region: &Cluster<'_>) -> Result
         keys::rotate(&Admin::of(world, &home)).await;
     }
     link(world, region, &home).await;
-    hand_back(world, region, &home).await;
     let names_conflict = |followed: v1::Home| followed.problem.contains("other material");
-    while !region.links(world).await.home.is_some_and(names_conflict) {
-        sleep(PAUSE).await;
-    }
+    let conflict = async {
+        while !region.links(world).await.home.is_some_and(names_conflict) {
+            sleep(PAUSE).await;
+        }
+    };
+    // The custodians' command waits until home has taken all keys.
+    let voting = Box::pin(hand_back(world, region, &home));
+    let is_conflict = matches!(select(voting, Box::pin(conflict)).await, Either::Right(_));
+    ensure!(is_conflict, "the region has not kept its copy");
     let admin = home.client(world, "admin");
     let key = until_done(world, || admin.get_key(requests::get_key(ROTATED))).await;
     let states: Vec<_> = key
