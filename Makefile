@@ -31,6 +31,8 @@ STARTS_NODES := package(conclave-e2e) or binary_id(conclave-benches::load)
 FILTER := all()
 # Of chaos/harness/run. The longest come first.
 SUITES := releases doors crossings setup hsm inputs console bridge recovery python-client monitoring versus
+SLOWEST := $(if $(IS_SLOW_TOO),doors crossings python-client)
+SUITES := $(SLOWEST) $(filter-out $(SLOWEST),$(SUITES))
 # Debian lacks their servers. A machine that cannot get them does without.
 SUITES += $(if $(shell command -v micromamba kube-apiserver),kubernetes) $(if $(shell command -v micromamba || { command -v minio && command -v weed; }),s3)
 WITHOUT_SERVER := $(foreach suite,$(filter-out $(SUITES),kubernetes s3),; $(suite), whose server comes with micromamba)
