@@ -257,6 +257,7 @@ impl Replay {
         self.report.without_personal_data +=
             u64::from(personal.is_none() && !record.personal_data_hash.is_empty());
         self.follow_earlier_restore(&record)?;
+        self.restoration.through = Revision(self.highest);
         let replayed =
             self.state
                 .replay(&mut self.restoration, &record, leaf, personal.as_deref())?;

@@ -64,24 +64,6 @@ class Case(unittest.TestCase):
 
 
 class LostHome(Case):
-    @slow
-    def test_a_region_that_was_linked_after_the_backup_brings_its_revocations(self):
-        with Estate() as estate:
-            estate.open(nodes=1)
-            home, rule = estate.home, "allow temp decrypt on pay"
-            home("key create pay/second")
-            home(f"access add '{rule}'")
-            estate.back_up("home")
-            estate.add_region(lease="2s")
-            home("key disable pay/second")
-            home(f"access remove '{rule}'")
-            estate.restore("home")
-            home("access add 'allow later audit on *'")
-            estate.add_region(lease="2s")
-            self.assertEqual(home("key get pay/second")["state"], "DISABLED")
-            self.assertNotIn(rule, str(home("access list")))
-            self.assertIn("allow later", str(home("access list")))
-
     def test_the_heir_gets_a_version_that_only_the_other_region_has(self):
         home = self.start_home()
         heir, other = (self.region_of(home, it, "2s") for it in ("heir", "other"))
@@ -170,6 +152,117 @@ class LostHome(Case):
         self.assertTrue("pay" in unasked and "--yes" in unasked, unasked)
         region.vote(f"region leave {home.id} --erase --yes")
         self.assertIsNone(region.status())
+
+
+class LinkedAfterTheBackup(unittest.TestCase):
+    """The restored home does not know of the region, which has its last revocations."""
+
+    RULE = "allow temp decrypt on pay"
+
+    def setUp(self):
+        self.estate = self.enterContext(Estate())
+        self.estate.open(nodes=1)
+        self.home = self.estate.home
+        self.home("key create pay/second")
+        self.home(f"access add '{self.RULE}'")
+        self.estate.back_up("home")
+
+    def revoke(self) -> None:
+        self.estate.add_region(lease="2s")
+        self.home("key disable pay/second")
+        self.home(f"access remove '{self.RULE}'")
+        self.estate.restore("home")
+
+    def assert_revocations_come_back(self) -> None:
+        self.home("access add 'allow later audit on *'")
+        self.estate.add_region(lease="2s")
+        self.assertEqual(self.home("key get pay/second")["state"], "DISABLED")
+        self.assertNotIn(self.RULE, str(self.home("access list")))
+        self.assertIn("allow later", str(self.home("access list")))
+        self.assertFalse(self.home("region status").get("split"))
+
+    @slow
+    def test_one_restore(self):
+        self.revoke()
+        self.assert_revocations_come_back()
+
+    def test_a_second_restore_from_a_backup_of_the_first(self):
+        self.revoke()
+        self.estate.back_up("home")
+        self.estate.restore("home")
+        self.assert_revocations_come_back()
+
+    @slow
+    def test_a_second_restore_from_the_records_of_the_first(self):
+        self.revoke()
+        self.home("key disable pay/first")
+        self.home("key enable pay/first")
+        self.estate.restore("home", with_records=True)
+        self.assert_revocations_come_back()
+
+    @slow
+    def test_a_second_restore_from_the_same_backup(self):
+        self.estate.restore("home")
+        self.revoke()
+        self.assert_revocations_come_back()
+
+    @slow
+    def test_a_second_restore_that_knows_another_region(self):
+        self.revoke()
+        self.estate.add_region(lease="2s", name="us")
+        self.estate.back_up("home")
+        self.estate.restore("home")
+        until(lambda: self.home.attempt("region remove us --force").returncode == 0)
+        self.estate.add_region(lease="2s", name="us")
+        self.estate.add_region(lease="2s")
+        self.assertEqual(self.home("key get pay/second")["state"], "DISABLED")
+        self.assertNotIn(self.RULE, str(self.home("access list")))
+
+    @slow
+    def test_a_copy_from_a_region_that_has_taken_over_since(self):
+        for name in "heir", "eu":
+            self.estate.add_region(lease="2s", name=name)
+        heir, region = self.estate["heir"], self.estate["eu"]
+        self.estate.stop("home")
+        heir.vote("region take-over")
+        heir("key disable pay/second")
+        heir.link("eu", region)
+        heir.share("pay", "eu", "2s")
+        until(lambda: self.estate.opens("eu"))
+        self.estate.stop("heir")
+        self.estate.start("home")
+        self.estate.restore("home")
+        self.estate.add_region(lease="2s")
+        self.assertEqual(self.home("key get pay/second")["state"], "DISABLED")
+
+    @slow
+    def test_an_outdated_copy_from_after_the_restore_takes_no_right_away(self):
+        self.estate.restore("home")
+        self.estate.add_region(lease="2s")
+        self.home("key disable pay/second")
+        self.estate["eu"].cut_off(self.home)
+        self.home("region remove eu")
+        until(lambda: self.home.attempt("region remove eu --force").returncode == 0)
+        self.home("key enable pay/second")
+        self.estate.add_region(lease="2s")
+        self.assertEqual(self.home("key get pay/second")["state"], "ACTIVE")
+
+    @slow
+    def test_custodians_see_a_conflict_before_they_vote_and_their_takeover_fences_home(self):
+        self.estate.add_region(lease="2s")
+        self.home("key rotate pay/first")
+        self.home("key rotate pay/second")
+        self.estate.encrypt("home")
+        until(lambda: self.estate.opens("eu"))
+        self.estate.restore("home")
+        until(lambda: self.home.attempt("key rotate pay/second").returncode == 0)
+        region = self.estate["eu"]
+        self.home.link("eu", region)
+        until(lambda: "pay/second version 2: home has other material" in str(region.status()))
+        region.vote("region take-over")
+        until(self.home.is_fenced)
+        self.assertEqual(self.estate.opened("home"), set())
+        self.assertTrue(self.estate.opens("eu"))
 
 
 class Stopping(Case):

@@ -2,16 +2,15 @@
 
 use super::facts::{KeyFacts, Past};
 use super::life::{Side, merge_life};
-use super::split::Split;
+use super::split::{Loss, Split};
 use crate::codec::{self, Later};
-use crate::ids::{KeyId, Revision, VersionNumber};
+use crate::ids::{KeyId, VersionNumber};
 use crate::lifecycle::Life;
 use crate::names::KeyName;
 use crate::rows::{CorruptRow, RowSink, Rows, StoredRow, Table};
 use crate::rules::{Rule, Scope};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 
 /// Begins the name of each row. They follow the rows of regions.
 pub(crate) const BASE_ROW: &[u8] = b"+~";
@@ -19,7 +18,7 @@ pub(crate) const BASE_ROW: &[u8] = b"+~";
 /// A key as a whole, or one of its versions.
 type Part = (KeyId, Option<VersionNumber>);
 
-/// All but `lost` is empty outside a split.
+/// All but `losses` is empty outside a split.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Base {
     split: Option<Box<Split>>,
@@ -29,8 +28,8 @@ pub(crate) struct Base {
     rules: BTreeMap<Rule, RuleBase>,
     /// The keys and versions that a restore has lost, and that its records have stopped.
     lost_lives: BTreeMap<Part, Life>,
-    /// The revisions that the last restore may have lost. It cannot know whether another site has them.
-    lost: Option<Range<Revision>>,
+    /// One for each restore that has led to this state, the oldest first.
+    losses: Vec<Loss>,
     /// The digests of the merged differences, because each node of each returning site sends all its states. Also the ids of the data keys
     /// that have come back.
     recorded: BTreeSet<[u8; 16]>,
@@ -82,7 +81,7 @@ enum Row {
     Rule(Rule),
     Recorded([u8; 16]),
     LostLife(Part),
-    Lost,
+    Losses,
 }
 
 impl Row {
@@ -120,13 +119,13 @@ impl Base {
         self.split().filter(is_kept)
     }
 
-    pub(crate) fn lost(&self) -> Option<&Range<Revision>> {
-        self.lost.as_ref()
+    pub(crate) fn losses(&self) -> &[Loss] {
+        &self.losses
     }
 
-    pub(crate) fn note_lost(&mut self, rows: &mut Rows, revisions: Range<Revision>) {
-        Row::Lost.save(rows, &revisions);
-        self.lost = Some(revisions);
+    pub(crate) fn note_loss(&mut self, rows: &mut Rows, loss: Loss) {
+        self.losses.push(loss);
+        Row::Losses.save(rows, &self.losses);
     }
 
     pub(crate) fn put_split(&mut self, rows: &mut Rows, split: Split) {
@@ -135,11 +134,11 @@ impl Base {
     }
 
     pub(crate) fn clear(&mut self, rows: &mut Rows) {
-        let lost = self.lost.take();
+        let losses = std::mem::take(&mut self.losses);
         for name in std::mem::take(self).rows().into_keys() {
             rows.remove(Table::Aliases, name);
         }
-        self.lost = lost;
+        self.losses = losses;
     }
 
     pub(crate) fn key(&self, id: KeyId) -> Option<&KeyBase> {
@@ -284,7 +283,7 @@ impl Base {
             Row::Key(_) => self.insert_key(row.only_field()?),
             Row::Rule(rule) => drop(self.rules.insert(rule, row.only_field()?)),
             Row::Recorded(digest) => drop(self.recorded.insert(digest)),
-            Row::Lost => self.lost = Some(row.only_field()?),
+            Row::Losses => self.losses = row.only_field()?,
             Row::LostLife(part) => drop(self.lost_lives.insert(part, row.only_field()?)),
         }
         Ok(())
@@ -308,13 +307,13 @@ impl Base {
         let recorded = (self.recorded.iter()).map(|it| (Row::Recorded(*it), encode(())));
         let lives =
             (self.lost_lives.iter()).map(|(part, life)| (Row::LostLife(*part), encode(life)));
-        let lost = self.lost.iter().map(|range| (Row::Lost, encode(range)));
+        let losses = (!self.losses.is_empty()).then(|| (Row::Losses, encode(&self.losses)));
         let all = split
             .chain(keys)
             .chain(rules)
             .chain(recorded)
             .chain(lives)
-            .chain(lost);
+            .chain(losses);
         all.map(|(row, value)| (row.name(), value)).collect()
     }
 }

@@ -24,5 +24,5 @@ pub(crate) use key::{Keys, merge_key};
 pub use life::{Side, merge_life};
 pub use rule::merge_rule;
 pub(crate) use rule::replaces;
-pub(crate) use split::RestorePoint;
 pub use split::{Basis, Erasure, Split};
+pub(crate) use split::{Loss, RestorePoint};

@@ -216,16 +216,21 @@ impl State {
         self.follow_with_rules();
     }
 
-    /// A region can stop only the keyrings that it has got. A restore ends all shares, but the region has not heard of that.
+    /// A region can stop only the keyrings that it has got, or that it still keeps from an earlier link. A restore ends all shares, but
+    /// the region has not heard of that.
     fn claimed(&self, id: Fingerprint, claim: &Claim) -> BTreeSet<KeyringName> {
         let link = self.regions.link(id).map(|(_, it)| it);
         let home = self.regions.former_with(id).and(self.regions.home());
+        let is_kept = |keyring: &KeyringName| {
+            self.has(Feature::Merges) && self.regions.check_hand_back(id, keyring).is_ok()
+        };
         let has_got = |keyring: &&KeyringName| {
             let share = link.and_then(|it| it.shares.get(*keyring));
             let is_restored = link.is_some_and(|it| it.state == LinkState::Broken);
             self.regions.partner_with(id).is_some()
                 || home.is_some_and(|it| it.later.taken.contains(*keyring))
                 || share.is_some_and(|it| it.is_open() || is_restored)
+                || is_kept(keyring)
         };
         claim.keyrings.iter().filter(has_got).cloned().collect()
     }

@@ -30,13 +30,20 @@ impl State {
         let is_offered = |it: &KeyringName| self.regions.check_hand_back(link, it).is_ok();
         let is_outside = !is_offered(&page.keyring)
             || matches!(&page.states, States::Deleted(all, _) if !all.iter().all(is_offered));
-        Ok(match self.regions.partner_with(link) {
+        Ok(match self.returning_over(link) {
             _ if is_outside => Vec::new(),
-            Some(_) => self.preview(page),
-            // What it holds now is a copy of this site's keys.
-            None if self.has_returned(link) => self.differences(page, Returning::Again),
-            None => self.differences(page, Returning::Region),
+            Returning::Partner => self.preview(page),
+            site @ (Returning::Region | Returning::Again) => self.differences(page, site),
         })
+    }
+
+    fn returning_over(&self, link: Fingerprint) -> Returning {
+        match self.regions.partner_with(link) {
+            Some(_) => Returning::Partner,
+            // What it holds now is a copy of this site's keys.
+            None if self.has_returned(link) => Returning::Again,
+            None => Returning::Region,
+        }
     }
 
     pub(super) fn merge(
@@ -45,7 +52,12 @@ impl State {
         link: Fingerprint,
         page: &StatesPage,
     ) -> Result<(), Refusal> {
-        for difference in self.differences_over(link, page)? {
+        let differences = self.differences_over(link, page)?;
+        let loss = self.loss_in(page, self.returning_over(link));
+        if let Some(loss) = loss.filter(|_| !differences.is_empty()) {
+            self.begin_split_for_loss(entry, link, (&page.keyring, loss));
+        }
+        for difference in differences {
             let key =
                 (difference.key).and_then(|id| Some((id, self.keys.by_id(id)?.info.name.clone())));
             let note = key.as_ref().map_or_else(Note::default, |(_, name)| {

@@ -6,7 +6,7 @@ use crate::custody::Backup;
 use crate::entry::Entry;
 use crate::ids::{AuditSequence, DataKeyId, LogIndex, NodeId, Revision, TimeMs, VersionNumber};
 use crate::keys::{Keys, Restoration};
-use crate::level::Level;
+use crate::level::{Feature, Level};
 use crate::lifecycle::Transition;
 use crate::members::Member;
 use crate::names::{KeyName, PrincipalName};
@@ -32,6 +32,9 @@ impl State {
             self.begin_restore_split(restoration, self.entry_at(revision, NodeId(record.node_id)));
         }
         restoration.newest = restoration.newest.max(Some(revision));
+        if self.is_earlier_loss(restoration, record)? {
+            self.note_loss(restoration, Revision(record.node_id));
+        }
         self.time = TimeMs(record.time_ms);
         let is_deletion = self.periods().is_on() && record.operation == Op::DeleteDataKey;
         let deleted = DataKeyId::from_slice(&record.data_key_id).filter(|_| is_deletion);
@@ -122,6 +125,18 @@ impl State {
         self.keys
             .postpone_destructions(restoration, now.max(self.time));
         self.adopt_destructions();
+    }
+
+    /// Whether the record is that of an earlier restore, which has not gone back on purpose.
+    fn is_earlier_loss(
+        &self,
+        restoration: &Restoration,
+        record: &AuditRecord,
+    ) -> Result<bool, UnreadableRecord> {
+        Ok(record.operation == Op::RestoreCluster
+            && self.has(Feature::Merges)
+            && !restoration.is_late(record)
+            && record.read::<Restore>()?.until_record.is_none())
     }
 
     fn handle(&mut self, restoration: &mut Restoration, record: &AuditRecord) -> Replay {

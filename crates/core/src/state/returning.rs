@@ -37,7 +37,8 @@ impl State {
             .shared
             .base
             .split()
-            .is_some_and(Split::is_of_restored_site);
+            .is_some_and(Split::is_of_restored_site)
+            || self.loss_in(page, Returning::Partner).is_some();
         let found = (is_restored || self.has_shared(&page.keyring))
             .then(|| self.differences(page, Returning::Partner));
         found.unwrap_or_default()

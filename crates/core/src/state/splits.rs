@@ -8,7 +8,7 @@ use crate::entry::Entry;
 use crate::ids::{ClusterId, Fingerprint, Revision, TimeMs, VersionNumber};
 use crate::keys::{Key, Restoration};
 use crate::level::{Feature, Level};
-use crate::merge::{Basis, RestorePoint, Split};
+use crate::merge::{Basis, Loss, RestorePoint, Split};
 use crate::names::{KeyName, KeyringName, PrincipalName, RegionName};
 use crate::refusal::{PairRefusal, Refusal};
 use crate::regions::{Ballot, Decision, Home, LinkState, Proof, Regions, Role};
@@ -111,7 +111,12 @@ impl State {
             self.put_home(home);
         }
         if self.has(Feature::Merges) && restoration.until.is_none() {
-            self.note_loss(restoration, entry);
+            self.note_loss(restoration, entry.revision);
+            let is_standby = self.regions.role() == Role::Standby;
+            if let Some(mut home) = self.regions.home().filter(|_| is_standby).cloned() {
+                home.merging_mut().is_restored = true;
+                self.put_home(home);
+            }
         }
         let Some(mut split) = self.shared.base.split().filter(|it| it.is_open()).cloned() else {
             return;
@@ -144,13 +149,27 @@ impl State {
     }
 
     /// Other sites may have what came after the restored state, also if this state knows of no such site.
-    fn note_loss(&mut self, restoration: &Restoration, entry: Entry) {
-        let first = Revision(restoration.through.0.saturating_add(1));
-        (self.shared.base).note_lost(&mut self.shared.rows, first..entry.revision);
-        let is_standby = self.regions.role() == Role::Standby;
-        if let Some(mut home) = self.regions.home().filter(|_| is_standby).cloned() {
-            home.merging_mut().is_restored = true;
-            self.put_home(home);
+    pub(super) fn note_loss(&mut self, restoration: &Restoration, resumed: Revision) {
+        let (revision, time) = (restoration.through, self.time);
+        let after = RestorePoint { revision, time };
+        (self.shared.base).note_loss(&mut self.shared.rows, Loss { after, resumed });
+    }
+
+    /// A restored home may only now hear of a site that has the lost changes. The split makes sure that each is merged once.
+    pub(super) fn begin_split_for_loss(
+        &mut self,
+        entry: Entry,
+        link: Fingerprint,
+        (keyring, loss): (&KeyringName, Loss),
+    ) {
+        let Some((name, link)) = self.regions.link(link) else {
+            return;
+        };
+        let site = (name.clone(), link.offer.region);
+        let split = self.shared.base.split_of(keyring.as_str());
+        if split.is_none_or(|split| split.awaited.get(&site.0) != Some(&site.1)) {
+            let keyrings = [(keyring.clone(), NO_COPY)];
+            self.begin_split((entry, loss.after.time), Basis::Unknown, keyrings, [site]);
         }
     }
 

@@ -38,7 +38,8 @@ enum Ending {
     /// The restored home revokes a key. Then one region takes over, and the other follows it.
     HomeLost,
     HomeLinkedAgain,
-    /// The backup is from before the keyrings were shared, so the restored home gives a lost version's number to other material.
+    /// The backup is from before the keyrings were shared, so home gives a lost version's number to other material. It is restored
+    /// twice.
     HomeRepeatsNumber,
     RegionLinkedAgain(Option<Decision>),
     RestoredRegionTakesOver,
@@ -115,14 +116,21 @@ impl<'a> Disaster<'a> {
         for site in 0..world.sites.len() {
             require_signatures(world, &Cluster::of(world, site)).await;
         }
-        if matches!(self.ending, Ending::HomeRepeatsNumber) {
+        let repeats_number = matches!(self.ending, Ending::HomeRepeatsNumber);
+        if repeats_number {
             repeated_number::end_versions(world).await;
         }
         if self.site == HOME {
             self.add_late_keys().await;
         }
-        lose_and_restore(world, self.site, &self.backup, self.records).await?;
-        if matches!(self.ending, Ending::HomeRepeatsNumber) {
+        lose_and_restore(
+            world,
+            self.site,
+            (&self.backup, self.records),
+            repeats_number,
+        )
+        .await?;
+        if repeats_number {
             return repeated_number::return_region(world, &self.cluster(REGION)).await;
         }
         if self.site == HOME {

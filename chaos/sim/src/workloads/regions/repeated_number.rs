@@ -4,17 +4,20 @@ use super::admin::Admin;
 use super::cluster::{Cluster, until_done};
 use super::founding::link;
 use super::keys;
-use super::parting::hand_back;
+use super::parting::{hand_back, take_over};
 use crate::world::regions::keys::ROTATED;
 use crate::world::regions::{HOME, World};
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use conclave_checker::requests;
 use conclave_client::v1::{self, KeyState};
 use futures::future::{Either, select};
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 const PAUSE: Duration = Duration::from_millis(100);
+/// A region that keeps its copy sends its states again in this time.
+const NEXT_MERGE: Duration = Duration::from_secs(12);
+const FENCE_MAX: Duration = Duration::from_secs(10);
 
 /// Before home is lost: compromises the versions 1 and 2, and destroys version 3. The backup has only the first.
 pub(super) async fn end_versions(world: &World) {
@@ -50,16 +53,34 @@ pub(super) async fn return_region(world: &World, region: &Cluster<'_>) -> Result
     let is_conflict = matches!(select(voting, Box::pin(conflict)).await, Either::Right(_));
     ensure!(is_conflict, "the region has not kept its copy");
     let admin = home.client(world, "admin");
-    let key = until_done(world, || admin.get_key(requests::get_key(ROTATED))).await;
-    let states: Vec<_> = key
-        .versions
-        .iter()
-        .take(3)
-        .map(v1::KeyVersion::state)
-        .collect();
+    let states = async || {
+        let key = until_done(world, || admin.get_key(requests::get_key(ROTATED))).await;
+        let versions = key.versions.iter().take(3);
+        versions.map(v1::KeyVersion::state).collect::<Vec<_>>()
+    };
+    let merged = states().await;
     ensure!(
-        states == [KeyState::Compromised, KeyState::Active, KeyState::Disabled],
-        "the versions 2 and 3 are home's own, and only version 1 is the region's, but their states are {states:?}"
+        merged == [KeyState::Compromised, KeyState::Active, KeyState::Disabled],
+        "the versions 2 and 3 are home's own, and only version 1 is the region's, but their states are {merged:?}"
     );
-    Ok(())
+    let request = v1::TransitionRequest {
+        request_id: admin.request_id().into(),
+        version: 3,
+        ..requests::transition(ROTATED)
+    };
+    until_done(world, || admin.enable_key(request.clone())).await;
+    sleep(NEXT_MERGE).await;
+    ensure!(
+        states().await[2] == KeyState::Active,
+        "the region has made a difference again that home has taken back"
+    );
+    take_over(world, region).await;
+    let is_fenced = async || home.links(world).await.home.is_some_and(|it| it.has_fenced);
+    let fence = async {
+        while !is_fenced().await {
+            sleep(PAUSE).await;
+        }
+    };
+    let fenced = timeout(FENCE_MAX, fence).await;
+    fenced.context("the region has taken its copy over, and home is not fenced")
 }

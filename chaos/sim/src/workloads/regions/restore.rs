@@ -13,7 +13,7 @@ use conclave_client::v1;
 use conclave_core::AuditSequence;
 use conclave_core::members::Member;
 use conclave_env::Clock as _;
-use conclave_mem::MemEntropy;
+use conclave_mem::{MemEntropy, MemStorage};
 use conclave_server::restore::{Origin, Restore};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -31,12 +31,13 @@ pub(super) async fn take_backup(world: &World, site: usize) -> Vec<v1::BackupPie
     }
 }
 
-/// Nobody may use the site any more. The restore gets only so many of its audit records.
+/// Nobody may use the site any more. The restore gets only so many of its audit records. With `is_twice`, the restored node is
+/// lost, too, and its disk is the origin of a second restore.
 pub(super) async fn lose_and_restore(
     world: &World,
     place: usize,
-    backup: &[v1::BackupPiece],
-    records: usize,
+    (backup, records): (&[v1::BackupPiece], usize),
+    is_twice: bool,
 ) -> Result<()> {
     let (site, spare) = (&world.sites[place], &world.spare);
     let mut leaves = logs_and_disks::leaves(site);
@@ -55,19 +56,18 @@ pub(super) async fn lose_and_restore(
             leaf,
             ..Default::default()
         });
-    let (name, api, peer) = (host(spare.id), api(spare.id), peer(spare.id));
-    let restore = Restore {
-        origin: Origin::Backup(pieces(backup)),
-        records: vec![pieces(&pieces_of_entries(entries.collect()))],
+    let restore_from = |origin, records| Restore {
+        origin,
+        records,
         sources: Vec::new(),
         archive: None,
         now: spare.clock.now(),
-        trust,
+        trust: trust.clone(),
         cluster: Some(site.cluster),
         first: Member {
-            name,
-            api,
-            peer,
+            name: host(spare.id),
+            api: api(spare.id),
+            peer: peer(spare.id),
             ..Member::default()
         },
         until: None,
@@ -75,9 +75,19 @@ pub(super) async fn lose_and_restore(
         trusts_records: false,
         plan: None,
     };
-    let (join_file, _) = restore
-        .run(&spare.disk, &MemEntropy::new(world.plan.seed))
-        .await?;
+    let records = vec![pieces(&pieces_of_entries(entries.collect()))];
+    let mut restore = restore_from(Origin::Backup(pieces(backup)), records);
+    let entropy = MemEntropy::new(world.plan.seed);
+    if is_twice {
+        let disk = MemStorage::new();
+        restore.run(&disk, &entropy).await?;
+        let survivor = Origin::Survivor {
+            storage: Box::new(disk),
+            only_committed: false,
+        };
+        restore = restore_from(survivor, Vec::new());
+    }
+    let (join_file, _) = restore.run(&spare.disk, &entropy).await?;
     spare.join(&world.plan, &join_file.to_text());
     spare.let_be_alone();
     unseal(world, &Cluster::of(world, place)).await;

@@ -5,7 +5,7 @@ use crate::codec::Later;
 use crate::context::Labels;
 use crate::ids::{AuditSequence, ClusterId, KeyId, Revision, TimeMs};
 use crate::lifecycle::Life;
-use crate::merge::{Base, Basis, KeyFacts, Past, RuleBase, Split};
+use crate::merge::{Base, Basis, KeyFacts, Loss, Past, RestorePoint, RuleBase, Split};
 use crate::names::{KeyName, KeyringName, RegionName};
 use crate::rows::{RowSink, Rows, StoredRow, Table};
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,6 +28,17 @@ impl Split {
             restore: None,
             has_gone_back: false,
             later: Later(()),
+        }
+    }
+}
+
+impl Loss {
+    /// The time of the restored state is the number of its revision.
+    pub(crate) fn for_test(after: u64, resumed: u64) -> Self {
+        let (revision, time) = (Revision(after), TimeMs(after));
+        Self {
+            after: RestorePoint { revision, time },
+            resumed: Revision(resumed),
         }
     }
 }
@@ -74,8 +85,10 @@ fn assert_saved(base: &Base, rows: &Rows) {
 #[test]
 fn only_the_lost_revisions_outlast_a_split() {
     let (mut base, mut rows) = in_split(Split::for_test(Basis::Copy));
-    let lost = Revision(3)..Revision(9);
-    base.note_lost(&mut rows, lost.clone());
+    let losses = [Loss::for_test(3, 9), Loss::for_test(12, 20)];
+    for loss in losses {
+        base.note_loss(&mut rows, loss);
+    }
     base.note_key(&mut rows, facts("a/k", "ACTIVE"));
     base.note_rule(&mut rows, &rule("allow ann user on a"), true);
     base.note_lost_life(&mut rows, (KEY, None), Life::DEACTIVATED);
@@ -84,7 +97,7 @@ fn only_the_lost_revisions_outlast_a_split() {
 
     base.clear(&mut rows);
     assert!(base.note_recorded(&mut rows, [1; 16]) && !base.has_recorded([1; 16]));
-    assert_eq!((base.key(KEY), base.lost()), (None, Some(&lost)));
+    assert_eq!((base.key(KEY), base.losses()), (None, &losses[..]));
     assert_saved(&base, &rows);
 }
 

@@ -3,7 +3,9 @@
 use super::Returning;
 use crate::ids::{ClusterId, Revision, TimeMs};
 use crate::limits::INDEX_GAP;
-use crate::merge::{Basis, Split};
+use crate::merge::{Basis, Loss, Split};
+use crate::names::KeyringName;
+use crate::places::{Place, PlaceKind};
 use crate::regions::{Source, StatesPage};
 use crate::state::State;
 
@@ -13,9 +15,9 @@ pub(super) enum BaseOf {
     Home,
     /// Home was restored during the split, and the site has a copy from the lost time. The base is the restored state.
     RestoredHome,
-    /// Home was restored at this entry, and has kept no base, because it knew of no other site. Its present state is the base, except
-    /// for rules that have changed since.
-    UnawareHome(Revision),
+    /// The copy has what a restore of home has lost, and home has kept no base of that time. Its present state is the base, except for
+    /// rules that have changed since.
+    UnawareHome(Loss),
     ReturningSite,
     /// The site is restored to a state before home's base. Its own base counts, except for what it has replayed: that may never
     /// have reached home.
@@ -36,6 +38,14 @@ impl BaseOf {
 }
 
 impl State {
+    /// The restore that has lost changes in this page, if this site has no base of that time.
+    pub(in crate::state) fn loss_in(&self, page: &StatesPage, site: Returning) -> Option<Loss> {
+        let (BaseOf::UnawareHome(loss), _) = self.base_for(page, site) else {
+            return None;
+        };
+        Some(loss)
+    }
+
     /// Also returns the time from which the sites may differ. Zero if it is unknown.
     pub(super) fn base_for(&self, page: &StatesPage, site: Returning) -> (BaseOf, TimeMs) {
         let is_of_pair = site == Returning::Partner;
@@ -54,18 +64,10 @@ impl State {
         let base = match page.source {
             // A first copy that is not complete lacks rules that nobody has removed.
             Source::Copy(Revision(0)) => BaseOf::Outdated,
-            Source::Copy(whole) if let Some(split) = split => {
-                self.base_of_copy((split, known), from, whole)
-            }
-            Source::Copy(whole) => {
-                let lost = self
-                    .shared
-                    .base
-                    .lost()
-                    .filter(|_| !is_of_pair && from == self.cluster);
-                let lost = lost.filter(|lost| lost.contains(&whole));
-                lost.map_or(BaseOf::Outdated, |lost| BaseOf::UnawareHome(lost.end))
-            }
+            Source::Copy(whole) => split
+                .and_then(|split| self.base_of_copy((split, known), from, whole))
+                .or_else(|| self.base_after_losses(&page.keyring, (from?, whole), site))
+                .unwrap_or(BaseOf::Outdated),
             Source::Home(theirs, _) if is_of_pair && theirs >= ours.max(Basis::Backup) => {
                 BaseOf::ReturningSite
             }
@@ -80,23 +82,53 @@ impl State {
         let has_taken_back =
             ours != Basis::Copy && matches!(base, BaseOf::ReturningSite | BaseOf::Nobody);
         let restore = split.and_then(|split| split.restore);
-        let since = match restore.filter(|_| base == BaseOf::RestoredHome) {
-            Some(restore) => restore.time,
-            None => split
+        let since = match (base, restore) {
+            (BaseOf::RestoredHome, Some(restore)) => restore.time,
+            (BaseOf::UnawareHome(loss), _) => loss.after.time,
+            _ => split
                 .filter(|_| !has_taken_back)
                 .map_or_default(|split| split.at),
         };
         (base, since)
     }
 
-    /// A copy is outdated only if this site is sure to have all its changes. `whole` is a revision of the cluster `from`, and `known` that
-    /// of the copy with which this site has taken over. Revisions of two clusters, or of two incarnations, say nothing about each other.
+    /// For a copy that no split covers. `None` unless it may have changes that a restore of this site has lost.
+    fn base_after_losses(
+        &self,
+        keyring: &KeyringName,
+        (from, whole): (ClusterId, Revision),
+        site: Returning,
+    ) -> Option<BaseOf> {
+        let losses = self.shared.base.losses();
+        if site == Returning::Again || losses.is_empty() {
+            return None;
+        }
+        if Some(from) != self.cluster {
+            // That cluster may have taken over in the lost time.
+            let is_known = self.regions.home().is_some_and(|home| home.cluster == from);
+            return (!is_known).then_some(BaseOf::Nobody);
+        }
+        let loss = *losses.iter().rfind(|loss| loss.after.revision < whole)?;
+        // Two restores of one backup resume with the same revision. So a later copy may be from the other one, unless this site knows
+        // the share.
+        let is_its_share = |place: &Place| {
+            matches!(&place.kind, PlaceKind::FormerRegion(shared) if shared == keyring)
+                && place.since <= whole
+                && place.until > loss.after.time
+        };
+        let is_lost = whole < loss.resumed
+            || (site == Returning::Region && !self.places().all().values().any(is_its_share));
+        is_lost.then_some(BaseOf::UnawareHome(loss))
+    }
+
+    /// `None` if the copy is surely older than the split. `whole` is a revision of the cluster `from`, and `known` that of the copy with
+    /// which this site has taken over. Revisions of two clusters, or of two incarnations, say nothing about each other.
     fn base_of_copy(
         &self,
         (split, known): (&Split, Option<Revision>),
         from: Option<ClusterId>,
         whole: Revision,
-    ) -> BaseOf {
+    ) -> Option<BaseOf> {
         let old_home = self.regions.home().map(|home| home.cluster);
         let old_home = old_home.filter(|_| split.basis == Basis::Copy);
         let from = from.or(old_home).or(self.cluster);
@@ -105,17 +137,13 @@ impl State {
                 .restore
                 .is_some_and(|restore| restore.revision < whole)
             {
-                return BaseOf::RestoredHome;
+                return Some(BaseOf::RestoredHome);
             }
             split.restored_after.is_none_or(|after| whole <= after)
         } else {
             let lag = known.and_then(|known| known.0.checked_sub(whole.0));
             from == old_home && lag.is_some_and(|lag| lag < INDEX_GAP / 2)
         };
-        if is_outdated {
-            BaseOf::Outdated
-        } else {
-            BaseOf::Home
-        }
+        (!is_outdated).then_some(BaseOf::Home)
     }
 }

@@ -3,7 +3,6 @@
 
 use super::Comparison;
 use super::base::BaseOf;
-use crate::ids::TimeMs;
 use crate::keys::Key;
 use crate::lifecycle::{KeyState, Transition};
 use crate::merge::{Difference, Effect, Split};
@@ -16,9 +15,8 @@ impl Comparison<'_> {
         };
         let Some(version) = key.versions.get(number).filter(|version| {
             version.state != KeyState::DestroyScheduled
-                && self
-                    .repeats_numbers_after()
-                    .is_some_and(|time| version.created_at > time)
+                && version.created_at > self.since
+                && self.may_repeat_numbers()
         }) else {
             return difference;
         };
@@ -34,12 +32,11 @@ impl Comparison<'_> {
         Difference::new(&subject, &words, Some(key.info.id), effect)
     }
 
-    /// Returns the time of the restored state, if this state did not know that the keyring is shared.
-    fn repeats_numbers_after(&self) -> Option<TimeMs> {
+    /// Whether the restored state may not have known that the keyring is shared.
+    fn may_repeat_numbers(&self) -> bool {
         let lacks_keyring =
             |split: &Split| split.is_of_restored_site() && !split.covers(self.keyring.as_str());
-        let is_unaware = matches!(self.base, BaseOf::UnawareHome(_))
-            || self.state.shared.base.split().is_some_and(lacks_keyring);
-        self.state.places().unlisted_until().filter(|_| is_unaware)
+        matches!(self.base, BaseOf::UnawareHome(_))
+            || self.state.shared.base.split().is_some_and(lacks_keyring)
     }
 }

@@ -104,8 +104,8 @@ impl Comparison<'_> {
             BaseOf::RestoredHome => {
                 Some(own.map_or(here, |base| base.restored.unwrap_or(base.had_it)))
             }
-            BaseOf::UnawareHome(restore) => {
-                (self.state.access.changed(rule.scope.keyring()) <= restore).then_some(here)
+            BaseOf::UnawareHome(loss) => {
+                (self.state.access.changed(rule.scope.keyring()) <= loss.resumed).then_some(here)
             }
             BaseOf::ReturningSite | BaseOf::RestoredSite => Some(theirs.had_it),
             BaseOf::Nobody | BaseOf::Outdated => None,

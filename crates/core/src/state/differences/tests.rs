@@ -7,10 +7,11 @@ use super::base::BaseOf::{
     self, Home, Nobody, Outdated, RestoredHome, RestoredSite, ReturningSite, UnawareHome,
 };
 use crate::codec::Later;
-use crate::ids::{ClusterId, Revision, TimeMs};
+use crate::ids::{ClusterId, PlaceId, Revision, TimeMs};
 use crate::limits::INDEX_GAP;
-use crate::merge::{Basis, RestorePoint, Split};
+use crate::merge::{Basis, Loss, RestorePoint, Split};
 use crate::names::KeyringName;
+use crate::places::{Place, PlaceKind};
 use crate::regions::{self, Source, States, StatesPage};
 use crate::state::State;
 use std::collections::BTreeSet;
@@ -104,19 +105,61 @@ fn after_a_restore_a_copy_from_the_lost_time_counts() {
     assert_copies(&site(Some(split)), &rows);
 }
 
+/// The site has lost the revisions between 50 and 90, and between 120 and 200.
+fn restored_twice(split: Option<Split>) -> (State, [BaseOf; 2]) {
+    let (mut home, losses) = (
+        site(split),
+        [Loss::for_test(50, 90), Loss::for_test(120, 200)],
+    );
+    for loss in losses {
+        home.shared.base.note_loss(&mut home.shared.rows, loss);
+    }
+    (home, losses.map(UnawareHome))
+}
+
 #[test]
-fn a_restore_that_knew_of_no_region_takes_its_copy_from_the_lost_time() {
-    let (mut home, lost) = (site(None), Revision(50)..Revision(90));
-    home.shared.base.note_lost(&mut home.shared.rows, lost);
+fn a_copy_from_the_lost_time_of_any_restore_counts() {
+    assert_copies(&site(None), &[(Region, OTHER, 10, Outdated, 0)]);
+    let (home, [first, second]) = restored_twice(None);
     assert_copies(
         &home,
         &[
-            (Region, OURS, 60, UnawareHome(Revision(90)), 0),
-            (Region, OURS, 40, Outdated, 0),
-            (Region, OTHER, 60, Outdated, 0),
-            (Partner, OURS, 60, Outdated, 0),
+            (Region, OURS, 50, Outdated, 0),
+            (Region, OURS, 51, first, 50),
+            (Region, OURS, 199, second, 120),
+            (Region, OLD_HOME, 51, Outdated, 0),
+            (Region, OTHER, 10, Nobody, 0),
+            (Partner, None, 89, first, 50),
+            (Partner, None, 90, Outdated, 0),
+            (Again, OURS, 51, Outdated, 0),
         ],
     );
+    let mut split = Split::for_test(Basis::Backup);
+    split.restored_after = Some(Revision(120));
+    let rows = [(Region, OURS, 51, first, 50), (Region, OURS, 121, Home, 5)];
+    assert_copies(&restored_twice(Some(split)).0, &rows);
+}
+
+#[test]
+fn a_copy_from_after_a_restore_is_outdated_only_if_home_knows_its_share() {
+    // The keyring, the first revision and the end of the share, and whether the copy is outdated.
+    for (keyring, since, until, is_outdated) in [
+        ("a", 210, 121, true),
+        ("b", 210, 121, false),
+        ("a", 211, 121, false),
+        ("a", 10, 120, false),
+    ] {
+        let (mut home, [_, second]) = restored_twice(None);
+        let kind = PlaceKind::FormerRegion(KeyringName::new(keyring).unwrap());
+        let place = Place::new(kind, "eu".to_owned(), Revision(since), TimeMs(until));
+        home.shared.places.all.insert(PlaceId([1; 16]), place);
+        let (expected, time) = if is_outdated {
+            (Outdated, 0)
+        } else {
+            (second, 120)
+        };
+        assert_copies(&home, &[(Region, OURS, 210, expected, time)]);
+    }
 }
 
 #[test]

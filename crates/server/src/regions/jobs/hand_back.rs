@@ -15,7 +15,7 @@ use conclave_core::regions::{
     StatesCursor, Update,
 };
 use conclave_core::{
-    Body, Command, Feature, Fingerprint, KeyId, KeyringName, Later, Revision, VersionNumber,
+    Body, Command, Feature, Fingerprint, KeyId, KeyringName, Later, Revision, State, VersionNumber,
 };
 use conclave_keystore::{LinkKeys, exits};
 use conclave_proto::peer::v1::HandBackReply;
@@ -87,14 +87,11 @@ impl<'a> Pass<'a> {
             self.settle(keyring, items).await?;
         }
         if let Some(id) = self.conflicts.first() {
-            let name = self
-                .replica
-                .with_state(|state| state.keys().by_id(*id).map(|it| it.info.name.to_string()));
             let text = format!(
                 "home has other material under the same numbers or labels, for {} key(s) such as {}. The region keeps its copy until \
                  its custodians take over or erase it (manual: A lost home)",
                 self.conflicts.len(),
-                name.unwrap_or_default()
+                self.name_of(*id)
             );
             return Err(Problem {
                 pause: HAND_BACK_CONFLICT_PAUSE,
@@ -196,6 +193,18 @@ impl<'a> Pass<'a> {
     /// Returns the first lines of the difference, and how many it has.
     async fn send_states(&mut self, is_preview: bool) -> Result<(Vec<String>, u64), Problem> {
         let (mut lines, mut count, mut bytes) = (Vec::new(), 0, 0);
+        let mut add = |line: String| {
+            (count, bytes) = (count + 1, bytes + line.len());
+            if bytes <= DIFFERENCE_BYTES_MAX && !line.contains(char::is_control) {
+                lines.push(line);
+            }
+        };
+        for (id, number) in &self.conflicting_versions {
+            add(format!(
+                "{} version {number}: home has other material under this number. It does not come back, so the region keeps its copy",
+                self.name_of(*id)
+            ));
+        }
         let mut next = Some(StatesCursor::START);
         while let Some(cursor) = next {
             let Some((mut page, after)) = self.replica.with_state(|it| it.states_page(&cursor))
@@ -215,10 +224,7 @@ impl<'a> Pass<'a> {
             let message = MergeRequest::signed_form(&request);
             let request = signed_request(&keys, self.home, request, &message)?;
             for line in self.connection.merge(request).await? {
-                (count, bytes) = (count + 1, bytes + line.len());
-                if bytes <= DIFFERENCE_BYTES_MAX && !line.contains(char::is_control) {
-                    lines.push(line);
-                }
+                add(line);
             }
             next = after;
         }
@@ -343,6 +349,11 @@ impl<'a> Pass<'a> {
         let message = HandBack::signed_form(&request);
         let request = signed_request(&keys, self.home, request, &message)?;
         self.connection.hand_back(request).await
+    }
+
+    fn name_of(&self, id: KeyId) -> String {
+        let name = |state: &State| state.keys().by_id(id).map(|key| key.info.name.to_string());
+        self.replica.with_state(name).unwrap_or_default()
     }
 
     fn link(&self) -> Result<(Fingerprint, Arc<LinkKeys>), ServiceError> {

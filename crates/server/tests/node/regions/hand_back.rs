@@ -1,5 +1,6 @@
 //! A region never erases what may be the last copy of a key, unless its custodians decide so.
 
+use super::fence::{await_fence, decide_to_take_over};
 use super::parting::removal;
 use super::{APP, KEY, LEASE_MS, home_and_region};
 use crate::data_keys::register;
@@ -210,6 +211,18 @@ async fn a_new_home_gets_what_it_lacks_when_the_regions_custodians_agree() {
     // The lost home may have made a version 2 of the key that only the region had.
     heir.rotate(LATE).await;
     assert_eq!(heir.key(LATE).await.versions[1].number, 80_001);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_region_that_takes_its_kept_keys_over_fences_the_home_that_has_linked_it() {
+    let Aftermath { heir, other, .. } = Aftermath::new().await;
+    heir.grant("app", "local").await;
+    heir.create("local/first", wire::Protection::Software).await;
+    heir.admit("us", &other).await;
+    decide_to_take_over(&other).await;
+    await_fence(&heir).await;
+    assert_reason(heir.encrypt("app", KEY, b"x").await, "LEASE_ENDED");
+    heir.encrypt("app", "local/first", b"x").await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

@@ -43,7 +43,12 @@ impl Split<'_> {
 
     pub(super) async fn restore(&mut self, site: usize, records: usize) -> Result<(), Violation> {
         self.trace(&format!("{} is lost", self.world.sites[site].name));
-        let restoring = Box::pin(lose_and_restore(self.world, site, &self.backup, records));
+        let restoring = Box::pin(lose_and_restore(
+            self.world,
+            site,
+            (&self.backup, records),
+            false,
+        ));
         let restored = within("a restore", restoring).await?;
         self.has_new_keys = true;
         restored.map_err(|it| broken("regions_outlast_a_disaster", "P5", format!("{it:#}")))

@@ -7,7 +7,7 @@ use crate::entry::Entry;
 use crate::erasure::Spent;
 use crate::lifecycle::Life;
 use crate::merge::{
-    Basis, DataKeyFacts, DataKeyStep, Difference, Effect, KeyFacts, RuleBase, Split,
+    Basis, DataKeyFacts, DataKeyStep, Difference, Effect, KeyFacts, Loss, RuleBase, Split,
 };
 use crate::regions::{KeyStates, RuleRange, Source, States};
 use crate::*;
@@ -195,16 +195,15 @@ fn a_page_changes_nothing_outside_its_keyring() {
 
 #[test]
 fn a_destruction_only_disables_what_an_unaware_home_has_made_after_its_restore() {
-    let unaware = BaseOf::UnawareHome(Revision(5));
+    let unaware = BaseOf::UnawareHome(Loss::for_test(1, 5));
     for (base, restored_at, expected) in [
         (unaware, 9, KeyState::Disabled),
         (unaware, 10, KeyState::DestroyScheduled),
         (BaseOf::Home, 9, KeyState::DestroyScheduled),
     ] {
-        let mut home = home();
-        home.shared.places.unlisted_until = Some(TimeMs(restored_at));
+        let home = home();
         let destroyed = key(&home, |key| put(key, Some(1), KeyState::Destroyed));
-        let found = compare(&home, base, TimeMs(0), &destroyed);
+        let found = compare(&home, base, TimeMs(restored_at), &destroyed);
         let (Effect::Life(_, life) | Effect::Destroyed(_, life, _)) = found[0].effect else {
             panic!("{found:?}");
         };
@@ -301,7 +300,7 @@ fn an_unaware_home_has_no_base_for_rules_that_it_has_changed_since_the_restore()
     let mut home = home();
     change(&mut home, Change::add_rule(rule("allow ann user on a")));
     for (restore, is_removed) in [(9, true), (8, false)] {
-        let base = BaseOf::UnawareHome(Revision(restore));
+        let base = BaseOf::UnawareHome(Loss::for_test(1, restore));
         let found = compare(&home, base, NOW, &rules(&[]));
         assert_eq!(found[0].effect != Effect::Listed, is_removed);
     }
