@@ -100,13 +100,12 @@ impl State {
         site: Returning,
     ) -> Option<BaseOf> {
         let losses = self.shared.base.losses();
-        if site == Returning::Again || losses.is_empty() {
-            return None;
-        }
+        let first = *losses.first().filter(|_| site != Returning::Again)?;
         if Some(from) != self.cluster {
-            // That cluster may have taken over in the lost time.
+            // That cluster may have taken over in any lost time. Home cannot know which of its rules it has had.
+            let resumed = Revision(0);
             let is_known = self.regions.home().is_some_and(|home| home.cluster == from);
-            return (!is_known).then_some(BaseOf::Nobody);
+            return (!is_known).then_some(BaseOf::UnawareHome(Loss { resumed, ..first }));
         }
         let loss = *losses.iter().rfind(|loss| loss.after.revision < whole)?;
         // Two restores of one backup resume with the same revision. So a later copy may be from the other one, unless this site knows

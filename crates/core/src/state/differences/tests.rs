@@ -128,7 +128,7 @@ fn a_copy_from_the_lost_time_of_any_restore_counts() {
             (Region, OURS, 51, first, 50),
             (Region, OURS, 199, second, 120),
             (Region, OLD_HOME, 51, Outdated, 0),
-            (Region, OTHER, 10, Nobody, 0),
+            (Region, OTHER, 10, UnawareHome(Loss::for_test(50, 0)), 50),
             (Partner, None, 89, first, 50),
             (Partner, None, 90, Outdated, 0),
             (Again, OURS, 51, Outdated, 0),
