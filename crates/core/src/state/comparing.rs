@@ -4,7 +4,7 @@ use super::State;
 use super::splits::NO_COPY;
 use crate::codec::{self, Later};
 use crate::context::Labels;
-use crate::ids::{DataKeyId, KeyId, Revision};
+use crate::ids::{DataKeyId, KeyId, Revision, VersionNumber};
 use crate::keys::Key;
 use crate::lifecycle::KeyState;
 use crate::limits::STATES_PAGE_BYTES;
@@ -78,6 +78,19 @@ impl State {
             later: Later::default(),
         };
         Some((page, next))
+    }
+
+    /// The lines of the difference for these versions, under whose numbers home has other material.
+    pub fn conflicts(
+        &self,
+        versions: &BTreeSet<(KeyId, VersionNumber)>,
+    ) -> impl Iterator<Item = String> {
+        versions.iter().filter_map(|(id, number)| {
+            let name = &self.keys.by_id(*id)?.info.name;
+            Some(format!(
+                "{name} version {number}: home has other material under this number. It does not come back, so this site keeps its copy"
+            ))
+        })
     }
 
     fn source_of(&self, keyring: &KeyringName) -> Source {

@@ -8,6 +8,7 @@ use crate::names::KeyringName;
 use crate::places::{Place, PlaceKind};
 use crate::regions::{Source, StatesPage};
 use crate::state::State;
+use crate::state::splits::NO_COPY;
 
 /// The site that gives the base.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -64,10 +65,15 @@ impl State {
         let base = match page.source {
             // A first copy that is not complete lacks rules that nobody has removed.
             Source::Copy(Revision(0)) => BaseOf::Outdated,
-            Source::Copy(whole) => split
-                .and_then(|split| self.base_of_copy((split, known), from, whole))
-                .or_else(|| self.base_after_losses(&page.keyring, (from?, whole), site))
-                .unwrap_or(BaseOf::Outdated),
+            Source::Copy(whole) => {
+                let kept = split.and_then(|split| self.base_of_copy((split, known), from, whole));
+                let lost = from
+                    .and_then(|from| self.base_after_losses(&page.keyring, (from, whole), site));
+                // The merge of this very copy may have begun the split.
+                let is_sure =
+                    known != Some(NO_COPY) || split.is_some_and(Split::is_of_restored_site);
+                (kept.filter(|_| is_sure).or(lost).or(kept)).unwrap_or(BaseOf::Outdated)
+            }
             Source::Home(theirs, _) if is_of_pair && theirs >= ours.max(Basis::Backup) => {
                 BaseOf::ReturningSite
             }
@@ -92,7 +98,7 @@ impl State {
         (base, since)
     }
 
-    /// For a copy that no split covers. `None` unless it may have changes that a restore of this site has lost.
+    /// `None` unless the copy may have changes that a restore of this site has lost.
     fn base_after_losses(
         &self,
         keyring: &KeyringName,

@@ -14,6 +14,7 @@ use crate::names::KeyringName;
 use crate::places::{Place, PlaceKind};
 use crate::regions::{self, Source, States, StatesPage};
 use crate::state::State;
+use crate::state::splits::NO_COPY;
 use std::collections::BTreeSet;
 
 const OURS: Option<ClusterId> = Some(ClusterId([1; 16]));
@@ -137,6 +138,19 @@ fn a_copy_from_the_lost_time_of_any_restore_counts() {
     let mut split = Split::for_test(Basis::Backup);
     split.restored_after = Some(Revision(120));
     let rows = [(Region, OURS, 51, first, 50), (Region, OURS, 121, Home, 5)];
+    assert_copies(&restored_twice(Some(split)).0, &rows);
+
+    // The split that the first page of a copy has begun does not change the base of the next.
+    let mut split = Split::for_test(Basis::Unknown);
+    split
+        .keyrings
+        .values_mut()
+        .for_each(|known| *known = NO_COPY);
+    let foreign = UnawareHome(Loss::for_test(50, 0));
+    let rows = [
+        (Region, OURS, 51, first, 50),
+        (Region, OTHER, 10, foreign, 50),
+    ];
     assert_copies(&restored_twice(Some(split)).0, &rows);
 }
 

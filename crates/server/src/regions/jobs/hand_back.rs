@@ -15,7 +15,7 @@ use conclave_core::regions::{
     StatesCursor, Update,
 };
 use conclave_core::{
-    Body, Command, Feature, Fingerprint, KeyId, KeyringName, Later, Revision, State, VersionNumber,
+    Body, Command, Feature, Fingerprint, KeyId, KeyringName, Later, Revision, VersionNumber,
 };
 use conclave_keystore::{LinkKeys, exits};
 use conclave_proto::peer::v1::HandBackReply;
@@ -87,11 +87,14 @@ impl<'a> Pass<'a> {
             self.settle(keyring, items).await?;
         }
         if let Some(id) = self.conflicts.first() {
+            let name = self
+                .replica
+                .with_state(|state| state.keys().by_id(*id).map(|it| it.info.name.to_string()));
             let text = format!(
                 "home has other material under the same numbers or labels, for {} key(s) such as {}. The region keeps its copy until \
                  its custodians take over or erase it (manual: A lost home)",
                 self.conflicts.len(),
-                self.name_of(*id)
+                name.unwrap_or_default()
             );
             return Err(Problem {
                 pause: HAND_BACK_CONFLICT_PAUSE,
@@ -199,12 +202,7 @@ impl<'a> Pass<'a> {
                 lines.push(line);
             }
         };
-        for (id, number) in &self.conflicting_versions {
-            add(format!(
-                "{} version {number}: home has other material under this number. It does not come back, so the region keeps its copy",
-                self.name_of(*id)
-            ));
-        }
+        (self.replica).with_state(|it| it.conflicts(&self.conflicting_versions).for_each(&mut add));
         let mut next = Some(StatesCursor::START);
         while let Some(cursor) = next {
             let Some((mut page, after)) = self.replica.with_state(|it| it.states_page(&cursor))
@@ -223,9 +221,8 @@ impl<'a> Pass<'a> {
             .encode();
             let message = MergeRequest::signed_form(&request);
             let request = signed_request(&keys, self.home, request, &message)?;
-            for line in self.connection.merge(request).await? {
-                add(line);
-            }
+            let found = self.connection.merge(request).await?;
+            found.into_iter().for_each(&mut add);
             next = after;
         }
         Ok((lines, count))
@@ -349,11 +346,6 @@ impl<'a> Pass<'a> {
         let message = HandBack::signed_form(&request);
         let request = signed_request(&keys, self.home, request, &message)?;
         self.connection.hand_back(request).await
-    }
-
-    fn name_of(&self, id: KeyId) -> String {
-        let name = |state: &State| state.keys().by_id(id).map(|key| key.info.name.to_string());
-        self.replica.with_state(name).unwrap_or_default()
     }
 
     fn link(&self) -> Result<(Fingerprint, Arc<LinkKeys>), ServiceError> {
