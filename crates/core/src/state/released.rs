@@ -12,7 +12,11 @@ use crate::clouds::{CloudCopy, CloudTarget, ObservedKey};
 use crate::custody::{Custody, Succession};
 use crate::keys::{Alias, DataKey, ImportJob, KeyInfo, KeyVersion, Usage};
 use crate::members::Members;
+use crate::merge::{Loss, Split};
+use crate::places::{BackupJobs, Exported};
 use crate::proposal::Proposal;
+use crate::protection::{CustodianRequest, Decided, Ending, Periods};
+use crate::regions::{Fence, Home};
 use crate::requests::Remembered;
 use crate::rules::Rule;
 use crate::uses::{AppliedBatch, Incarnations};
@@ -43,7 +47,8 @@ fn outputs() -> Vec<Probe<()>> {
     }
     all! {
         Outcome, Account, Alias, AppliedBatch, Archived, CloudCopy, CloudTarget, Custody, DataKey, ImportJob, Incarnations, KeyInfo,
-        KeySet, KeyVersion, Login, Members, Meta, Meter, Proposal, Remembered, Row, Rule, ObservedKey, Succession, TargetStatus, Usage
+        KeySet, KeyVersion, Login, Members, Meta, Meter, Proposal, Remembered, Row, Rule, ObservedKey, Succession, TargetStatus, Usage,
+        BackupJobs, CustodianRequest, Decided, Ending, Exported, Fence, Home, Loss, Periods, Split
     }
 }
 
