@@ -226,6 +226,7 @@ class LinkedAfterTheBackup(unittest.TestCase):
         self.estate.stop("home")
         heir.vote("region take-over")
         heir("key disable pay/second")
+        until(lambda: not region.leased())
         heir.link("eu", region)
         heir.share("pay", "eu", "2s")
         until(lambda: self.estate.opens("eu"))
@@ -248,10 +249,10 @@ class LinkedAfterTheBackup(unittest.TestCase):
         self.assertEqual(self.home("key get pay/second")["state"], "ACTIVE")
 
     @slow
-    def test_custodians_see_a_conflict_before_they_vote_and_their_takeover_fences_home(self):
+    def test_custodians_see_which_state_a_conflict_keeps_from_home_and_their_takeover_fences_it(self):
         self.estate.add_region(lease="2s")
-        self.home("key rotate pay/first")
-        self.home("key rotate pay/second")
+        for line in "rotate pay/first", "rotate pay/second", "rotate pay/second", "disable pay/second --version 2":
+            self.home(f"key {line}")
         self.estate.encrypt("home")
         until(lambda: self.estate.opens("eu"))
         self.estate.restore("home")
