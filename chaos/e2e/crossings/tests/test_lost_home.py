@@ -154,8 +154,8 @@ class LostHome(Case):
         self.assertIsNone(region.status())
 
 
-class LinkedAfterTheBackup(unittest.TestCase):
-    """The restored home does not know of the region, which has its last revocations."""
+class LostRevocations(unittest.TestCase):
+    """Only the region has home's last revocations. The first backup does not know the region."""
 
     RULE = "allow temp decrypt on pay"
 
@@ -173,12 +173,18 @@ class LinkedAfterTheBackup(unittest.TestCase):
         self.home(f"access remove '{self.RULE}'")
         self.estate.restore("home")
 
-    def assert_revocations_come_back(self) -> None:
-        self.home("access add 'allow later audit on *'")
+    def assert_is_disabled_again(self) -> None:
         self.estate.add_region(lease="2s")
         self.assertEqual(self.home("key get pay/second")["state"], "DISABLED")
+
+    def assert_revocations_come_back(self) -> None:
+        later = ["allow later audit on *", "allow later decrypt on pay"]
+        for rule in later:
+            self.home(f"access add '{rule}'")
+        self.assert_is_disabled_again()
         self.assertNotIn(self.RULE, str(self.home("access list")))
-        self.assertIn("allow later", str(self.home("access list")))
+        for rule in later:
+            self.assertIn(rule, str(self.home("access list")))
         self.assertFalse(self.home("region status").get("split"))
 
     @slow
@@ -214,9 +220,37 @@ class LinkedAfterTheBackup(unittest.TestCase):
         self.estate.restore("home")
         until(lambda: self.home.attempt("region remove us --force").returncode == 0)
         self.estate.add_region(lease="2s", name="us")
-        self.estate.add_region(lease="2s")
-        self.assertEqual(self.home("key get pay/second")["state"], "DISABLED")
+        self.assert_is_disabled_again()
         self.assertNotIn(self.RULE, str(self.home("access list")))
+
+    @slow
+    def test_a_right_that_the_restored_home_has_given_back_stays(self):
+        denial = "deny temp decrypt on pay"
+        self.home("key disable pay/second")
+        self.home(f"access add '{denial}'")
+        self.estate.back_up("home")
+        self.estate.add_region(lease="2s")
+        self.estate.restore("home")
+        self.home("key enable pay/second")
+        self.home(f"access remove '{denial}'")
+        self.estate.add_region(lease="2s")
+        self.assertEqual(self.home("key get pay/second")["state"], "ACTIVE")
+        self.assertNotIn(denial, str(self.home("access list")))
+
+    @slow
+    def test_a_rule_from_between_two_restores_stays_although_home_waits_for_the_region(self):
+        rule = "allow between decrypt on pay"
+        self.estate.add_region(lease="2s")
+        self.estate.back_up("home")
+        self.home("key disable pay/second")
+        self.estate.restore("home")
+        self.home("region wait")
+        self.home(f"access add '{rule}'")
+        self.estate.back_up("home")
+        self.estate.restore("home")
+        until(lambda: self.home.attempt("region remove eu --force").returncode == 0)
+        self.assert_is_disabled_again()
+        self.assertIn(rule, str(self.home("access list")))
 
     @slow
     def test_a_copy_from_a_region_that_has_taken_over_since(self):
@@ -233,8 +267,7 @@ class LinkedAfterTheBackup(unittest.TestCase):
         self.estate.stop("heir")
         self.estate.start("home")
         self.estate.restore("home")
-        self.estate.add_region(lease="2s")
-        self.assertEqual(self.home("key get pay/second")["state"], "DISABLED")
+        self.assert_is_disabled_again()
 
     @slow
     def test_an_outdated_copy_from_after_the_restore_takes_no_right_away(self):

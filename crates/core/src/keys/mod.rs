@@ -272,6 +272,8 @@ impl Keys {
             .get_mut(name)
             .expect("the caller has found the key");
         let (id, before) = (key.info.id, key.bytes());
+        let lives = || key.lives().collect();
+        (shared.base.losses).note_key(&mut shared.rows, (id, key.info.created_at), lives);
         self.schedule.remove(key);
         let mut versions = Rows::default();
         let (primary, next) = (key.info.primary, key.info.next_primary());

@@ -2,9 +2,10 @@
 
 use super::facts::{KeyFacts, Past};
 use super::life::{Side, merge_life};
-use super::split::{Loss, Split};
+use super::losses::Losses;
+use super::split::Split;
 use crate::codec::{self, Later};
-use crate::ids::{KeyId, VersionNumber};
+use crate::ids::{KeyId, Revision, VersionNumber};
 use crate::lifecycle::Life;
 use crate::names::KeyName;
 use crate::rows::{CorruptRow, RowSink, Rows, StoredRow, Table};
@@ -28,8 +29,7 @@ pub(crate) struct Base {
     rules: BTreeMap<Rule, RuleBase>,
     /// The keys and versions that a restore has lost, and that its records have stopped.
     lost_lives: BTreeMap<Part, Life>,
-    /// One for each restore that has led to this state, the oldest first.
-    losses: Vec<Loss>,
+    pub(crate) losses: Losses,
     /// The digests of the merged differences, because each node of each returning site sends all its states. Also the ids of the data keys
     /// that have come back.
     recorded: BTreeSet<[u8; 16]>,
@@ -75,26 +75,28 @@ impl KeyBase {
 }
 
 #[derive(Serialize, Deserialize)]
-enum Row {
+pub(super) enum Row {
     Split,
     Key(KeyId),
     Rule(Rule),
     Recorded([u8; 16]),
     LostLife(Part),
     Losses,
+    RestoredLives((KeyId, Revision)),
+    RestoredRule((Rule, Revision)),
 }
 
 impl Row {
-    fn name(&self) -> Vec<u8> {
+    pub(super) fn name(&self) -> Vec<u8> {
         [BASE_ROW, &codec::encode(self)].concat()
     }
 
-    fn save(&self, rows: &mut Rows, value: impl Serialize) {
+    pub(super) fn save(&self, rows: &mut Rows, value: impl Serialize) {
         rows.save_bytes(Table::Aliases, self.name(), encode(value));
     }
 }
 
-fn encode(value: impl Serialize) -> Vec<u8> {
+pub(super) fn encode(value: impl Serialize) -> Vec<u8> {
     codec::encode(&(value, Later(())))
 }
 
@@ -117,15 +119,6 @@ impl Base {
     pub(crate) fn kept_for(&self, keyring: &str) -> Option<&Split> {
         let is_kept = |split: &&Split| split.is_of_restored_site() || split.covers(keyring);
         self.split().filter(is_kept)
-    }
-
-    pub(crate) fn losses(&self) -> &[Loss] {
-        &self.losses
-    }
-
-    pub(crate) fn note_loss(&mut self, rows: &mut Rows, loss: Loss) {
-        self.losses.push(loss);
-        Row::Losses.save(rows, &self.losses);
     }
 
     pub(crate) fn put_split(&mut self, rows: &mut Rows, split: Split) {
@@ -283,7 +276,9 @@ impl Base {
             Row::Key(_) => self.insert_key(row.only_field()?),
             Row::Rule(rule) => drop(self.rules.insert(rule, row.only_field()?)),
             Row::Recorded(digest) => drop(self.recorded.insert(digest)),
-            Row::Losses => self.losses = row.only_field()?,
+            Row::Losses => self.losses.all = row.only_field()?,
+            Row::RestoredLives(place) => drop(self.losses.lives.insert(place, row.only_field()?)),
+            Row::RestoredRule(place) => drop(self.losses.rules.insert(place, row.only_field()?)),
             Row::LostLife(part) => drop(self.lost_lives.insert(part, row.only_field()?)),
         }
         Ok(())
@@ -307,13 +302,12 @@ impl Base {
         let recorded = (self.recorded.iter()).map(|it| (Row::Recorded(*it), encode(())));
         let lives =
             (self.lost_lives.iter()).map(|(part, life)| (Row::LostLife(*part), encode(life)));
-        let losses = (!self.losses.is_empty()).then(|| (Row::Losses, encode(&self.losses)));
         let all = split
             .chain(keys)
             .chain(rules)
             .chain(recorded)
             .chain(lives)
-            .chain(losses);
+            .chain(self.losses.rows());
         all.map(|(row, value)| (row.name(), value)).collect()
     }
 }

@@ -9,6 +9,7 @@ mod difference;
 mod facts;
 mod key;
 mod life;
+mod losses;
 mod rule;
 mod split;
 #[cfg(test)]
@@ -22,7 +23,8 @@ pub use difference::{Difference, Summary};
 pub use facts::{DataKeyFacts, KeyFacts, Past};
 pub(crate) use key::{Keys, merge_key};
 pub use life::{Side, merge_life};
+pub(crate) use losses::Loss;
 pub use rule::merge_rule;
 pub(crate) use rule::replaces;
+pub(crate) use split::RestorePoint;
 pub use split::{Basis, Erasure, Split};
-pub(crate) use split::{Loss, RestorePoint};

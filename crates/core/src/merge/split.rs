@@ -38,14 +38,6 @@ pub(crate) struct RestorePoint {
     pub(crate) time: TimeMs,
 }
 
-/// The revisions that a restore may have lost. It cannot know whether another site has them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Loss {
-    pub(crate) after: RestorePoint,
-    /// The first entry of the new incarnation.
-    pub(crate) resumed: Revision,
-}
-
 /// What the base of a split is. The later a variant, the surer it is that the other site had the same state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Basis {

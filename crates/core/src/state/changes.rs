@@ -201,6 +201,12 @@ impl State {
             let had_it = self.access.contains(rule);
             (self.shared.base).note_rule(&mut self.shared.rows, rule, had_it);
         }
+        for rule in remove.union(add) {
+            let had_it = self.access.contains(rule);
+            if had_it != add.contains(rule) {
+                (self.shared.base.losses).note_rule(&mut self.shared.rows, rule, had_it);
+            }
+        }
         self.access
             .commit(&mut self.shared, &home, revision, remove, add);
         self.forget_counts(remove);

@@ -152,7 +152,7 @@ impl State {
     pub(super) fn note_loss(&mut self, restoration: &Restoration, resumed: Revision) {
         let (revision, time) = (restoration.through, self.time);
         let after = RestorePoint { revision, time };
-        (self.shared.base).note_loss(&mut self.shared.rows, Loss { after, resumed });
+        (self.shared.base.losses).add(&mut self.shared.rows, Loss { after, resumed });
     }
 
     /// A restored home may only now hear of a site that has the lost changes. The split makes sure that each is merged once.

@@ -72,6 +72,7 @@ impl<'a> Disaster<'a> {
             _ => (Ending::HomeLinkedAgain, HOME),
         };
         let (backup, records) = if matches!(ending, Ending::HomeRepeatsNumber) {
+            repeated_number::add_rule(world).await;
             let backup = take_backup(world, HOME).await;
             (backup, logs_and_disks::leaves(&world.sites[HOME]).len())
         } else {
@@ -118,7 +119,7 @@ impl<'a> Disaster<'a> {
         }
         let repeats_number = matches!(self.ending, Ending::HomeRepeatsNumber);
         if repeats_number {
-            repeated_number::end_versions(world).await;
+            repeated_number::revoke(world).await;
         }
         if self.site == HOME {
             self.add_late_keys().await;

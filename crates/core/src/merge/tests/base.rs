@@ -87,7 +87,7 @@ fn only_the_lost_revisions_outlast_a_split() {
     let (mut base, mut rows) = in_split(Split::for_test(Basis::Copy));
     let losses = [Loss::for_test(3, 9), Loss::for_test(12, 20)];
     for loss in losses {
-        base.note_loss(&mut rows, loss);
+        base.losses.add(&mut rows, loss);
     }
     base.note_key(&mut rows, facts("a/k", "ACTIVE"));
     base.note_rule(&mut rows, &rule("allow ann user on a"), true);
@@ -97,8 +97,47 @@ fn only_the_lost_revisions_outlast_a_split() {
 
     base.clear(&mut rows);
     assert!(base.note_recorded(&mut rows, [1; 16]) && !base.has_recorded([1; 16]));
-    assert_eq!((base.key(KEY), base.losses()), (None, &losses[..]));
+    assert_eq!((base.key(KEY), base.losses.all()), (None, &losses[..]));
     assert_saved(&base, &rows);
+}
+
+#[test]
+fn each_restore_keeps_the_states_and_rules_with_which_it_began() {
+    let (mut base, mut rows) = in_split(Split::for_test(Basis::Copy));
+    let [first, second] = [Loss::for_test(3, 9), Loss::for_test(12, 20)];
+    let [old, new, passing] =
+        ["ann", "bob", "cid"].map(|it| rule(&format!("allow {it} user on a")));
+    let lives = |state| facts("a/k", state).lives;
+    let (losses, late) = (&mut base.losses, KeyId([3; 16]));
+    losses.note_rule(&mut rows, &old, false);
+    losses.add(&mut rows, first);
+    for state in ["ACTIVE", "SUSPENDED"] {
+        losses.note_key(&mut rows, (KEY, TimeMs(3)), || lives(state));
+    }
+    losses.note_key(&mut rows, (late, TimeMs(4)), || lives("ACTIVE"));
+    losses.note_rule(&mut rows, &old, true);
+    assert_eq!(losses.lives_after(first, late), None);
+    losses.add(&mut rows, second);
+    assert_eq!(losses.lives_after(second, KEY), None);
+    losses.note_key(&mut rows, (KEY, TimeMs(3)), || lives("COMPROMISED"));
+    for (rule, had_it) in [(&new, false), (&passing, false), (&passing, true)] {
+        losses.note_rule(&mut rows, rule, had_it);
+    }
+
+    base.clear(&mut rows);
+    assert_saved(&base, &rows);
+    let after = |loss| {
+        let rules = [&old, &new, &passing].map(|it| base.losses.had_rule_after(loss, it));
+        (base.losses.lives_after(loss, KEY).cloned(), rules)
+    };
+    assert_eq!(
+        after(first),
+        (Some(lives("ACTIVE")), [Some(true), Some(false), None])
+    );
+    assert_eq!(
+        after(second),
+        (Some(lives("COMPROMISED")), [None, Some(false), None])
+    );
 }
 
 #[test]

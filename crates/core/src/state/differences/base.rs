@@ -16,8 +16,7 @@ pub(super) enum BaseOf {
     Home,
     /// Home was restored during the split, and the site has a copy from the lost time. The base is the restored state.
     RestoredHome,
-    /// The copy has what a restore of home has lost, and home has kept no base of that time. Its present state is the base, except for
-    /// rules that have changed since.
+    /// The copy has what this restore of home has lost, and no split has the base of that time. It is the restored states and rules.
     UnawareHome(Loss),
     ReturningSite,
     /// The site is restored to a state before home's base. Its own base counts, except for what it has replayed: that may never
@@ -39,7 +38,7 @@ impl BaseOf {
 }
 
 impl State {
-    /// The restore that has lost changes in this page, if this site has no base of that time.
+    /// The restore that has lost changes in this page, if no split has the base of that time.
     pub(in crate::state) fn loss_in(&self, page: &StatesPage, site: Returning) -> Option<Loss> {
         let (BaseOf::UnawareHome(loss), _) = self.base_for(page, site) else {
             return None;
@@ -69,10 +68,14 @@ impl State {
                 let kept = split.and_then(|split| self.base_of_copy((split, known), from, whole));
                 let lost = from
                     .and_then(|from| self.base_after_losses(&page.keyring, (from, whole), site));
-                // The merge of this very copy may have begun the split.
-                let is_sure =
-                    known != Some(NO_COPY) || split.is_some_and(Split::is_of_restored_site);
-                (kept.filter(|_| is_sure).or(lost).or(kept)).unwrap_or(BaseOf::Outdated)
+                // The merge of this very copy may have begun the split, and a further restore moves the base of a split.
+                let is_sure = |base: &BaseOf| {
+                    split.is_some_and(|split| match split.restore {
+                        Some(_) if from == self.cluster => *base == BaseOf::RestoredHome,
+                        Some(_) | None => known != Some(NO_COPY) || split.is_of_restored_site(),
+                    })
+                };
+                (kept.filter(is_sure).or(lost).or(kept)).unwrap_or(BaseOf::Outdated)
             }
             Source::Home(theirs, _) if is_of_pair && theirs >= ours.max(Basis::Backup) => {
                 BaseOf::ReturningSite
@@ -105,11 +108,11 @@ impl State {
         (from, whole): (ClusterId, Revision),
         site: Returning,
     ) -> Option<BaseOf> {
-        let losses = self.shared.base.losses();
+        let losses = self.shared.base.losses.all();
         let first = *losses.first().filter(|_| site != Returning::Again)?;
         if Some(from) != self.cluster {
-            // That cluster may have taken over in any lost time. Home cannot know which of its rules it has had.
-            let resumed = Revision(0);
+            // That cluster may have taken over in any lost time. It may also be a stranger, which never had home's rules.
+            let resumed = NO_COPY;
             let is_known = self.regions.home().is_some_and(|home| home.cluster == from);
             return (!is_known).then_some(BaseOf::UnawareHome(Loss { resumed, ..first }));
         }

@@ -38,8 +38,17 @@ impl Comparison<'_> {
                 .collect();
         }
         let is_replayed = theirs.base.as_ref().is_some_and(|it| it.is_replayed);
+        let restored;
         let base = match self.base.for_item(is_replayed) {
-            BaseOf::UnawareHome(_) => Some(&ours),
+            BaseOf::UnawareHome(loss) => {
+                let changed = self.state.shared.base.losses.lives_after(loss, facts.id);
+                let lives = ours.lives.iter().chain(changed.into_iter().flatten());
+                restored = KeyFacts {
+                    lives: lives.map(|(part, life)| (*part, *life)).collect(),
+                    ..own_base.map_or(&ours, |base| &base.facts).clone()
+                };
+                Some(&restored)
+            }
             BaseOf::Home => Some(own_base.map_or(&ours, |it| &it.facts)),
             BaseOf::RestoredHome => Some(own_base.map_or(&ours, |base| {
                 base.restored.as_deref().unwrap_or(&base.facts)

@@ -9,6 +9,7 @@ use crate::merge::{Difference, Effect, merge_rule, replaces};
 use crate::names::KeyName;
 use crate::regions::RuleRange;
 use crate::rules::{self, EVERY, Identity, Permission, Rule, Scope};
+use crate::state::splits::NO_COPY;
 use std::collections::BTreeSet;
 
 const NOT_GIVEN: &str = "only the returning site has it. Home does not get it";
@@ -26,7 +27,8 @@ impl Comparison<'_> {
         let all = access
             .rules_on(scope)
             .chain(range.rules.keys())
-            .chain(own_base.keys());
+            .chain(own_base.keys())
+            .chain(self.state.shared.base.losses.changed_rules());
         let all: BTreeSet<_> = all.filter(is_in_range).collect();
         let holders = |rule: &Rule| self.holders(rule, range);
         let is_gone = |it: &&Rule| holders(it) == (Some(true), false, false);
@@ -105,7 +107,8 @@ impl Comparison<'_> {
                 Some(own.map_or(here, |base| base.restored.unwrap_or(base.had_it)))
             }
             BaseOf::UnawareHome(loss) => {
-                (self.state.access.changed(rule.scope.keyring()) <= loss.resumed).then_some(here)
+                let had_it = self.state.shared.base.losses.had_rule_after(loss, rule);
+                (loss.resumed != NO_COPY).then_some(had_it.unwrap_or(here))
             }
             BaseOf::ReturningSite | BaseOf::RestoredSite => Some(theirs.had_it),
             BaseOf::Nobody | BaseOf::Outdated => None,

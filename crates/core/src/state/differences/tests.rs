@@ -113,7 +113,7 @@ fn restored_twice(split: Option<Split>) -> (State, [BaseOf; 2]) {
         [Loss::for_test(50, 90), Loss::for_test(120, 200)],
     );
     for loss in losses {
-        home.shared.base.note_loss(&mut home.shared.rows, loss);
+        home.shared.base.losses.add(&mut home.shared.rows, loss);
     }
     (home, losses.map(UnawareHome))
 }
@@ -129,7 +129,13 @@ fn a_copy_from_the_lost_time_of_any_restore_counts() {
             (Region, OURS, 51, first, 50),
             (Region, OURS, 199, second, 120),
             (Region, OLD_HOME, 51, Outdated, 0),
-            (Region, OTHER, 10, UnawareHome(Loss::for_test(50, 0)), 50),
+            (
+                Region,
+                OTHER,
+                10,
+                UnawareHome(Loss::for_test(50, NO_COPY.0)),
+                50,
+            ),
             (Partner, None, 89, first, 50),
             (Partner, None, 90, Outdated, 0),
             (Again, OURS, 51, Outdated, 0),
@@ -138,6 +144,17 @@ fn a_copy_from_the_lost_time_of_any_restore_counts() {
     let mut split = Split::for_test(Basis::Backup);
     split.restored_after = Some(Revision(120));
     let rows = [(Region, OURS, 51, first, 50), (Region, OURS, 121, Home, 5)];
+    assert_copies(&restored_twice(Some(split.clone())).0, &rows);
+
+    // Both restores were in this split, and the second has moved its base.
+    (split.restored_after, split.restore) =
+        (Some(Revision(50)), Some(Loss::for_test(120, 200).after));
+    let rows = [
+        (Region, OURS, 51, first, 50),
+        (Region, OURS, 121, RestoredHome, 120),
+        (Partner, None, 90, Home, 5),
+        (Region, OTHER, 10, Home, 5),
+    ];
     assert_copies(&restored_twice(Some(split)).0, &rows);
 
     // The split that the first page of a copy has begun does not change the base of the next.
@@ -146,7 +163,7 @@ fn a_copy_from_the_lost_time_of_any_restore_counts() {
         .keyrings
         .values_mut()
         .for_each(|known| *known = NO_COPY);
-    let foreign = UnawareHome(Loss::for_test(50, 0));
+    let foreign = UnawareHome(Loss::for_test(50, NO_COPY.0));
     let rows = [
         (Region, OURS, 51, first, 50),
         (Region, OTHER, 10, foreign, 50),

@@ -296,14 +296,19 @@ fn a_home_that_has_gone_back_lists_the_changes_of_an_outdated_copy_once() {
 }
 
 #[test]
-fn an_unaware_home_has_no_base_for_rules_that_it_has_changed_since_the_restore() {
-    let mut home = home();
-    change(&mut home, Change::add_rule(rule("allow ann user on a")));
-    for (restore, is_removed) in [(9, true), (8, false)] {
-        let base = BaseOf::UnawareHome(Loss::for_test(1, restore));
-        let found = compare(&home, base, NOW, &rules(&[]));
-        assert_eq!(found[0].effect != Effect::Listed, is_removed);
-    }
+fn an_unaware_home_removes_only_the_rules_that_it_has_had_at_its_restore() {
+    let (mut home, loss) = (home(), Loss::for_test(1, 5));
+    let (old, new) = ("allow ann user on a", "allow bob user on a");
+    change(&mut home, Change::add_rule(rule(old)));
+    home.shared.base.losses.add(&mut home.shared.rows, loss);
+    change(&mut home, Change::add_rule(rule(new)));
+    let effects = |loss| {
+        let found = compare(&home, BaseOf::UnawareHome(loss), NOW, &rules(&[]));
+        found.into_iter().map(|it| it.effect).collect::<Vec<_>>()
+    };
+    assert_eq!(effects(loss), [Effect::Rule(rule(old).into(), false)]);
+    let of_stranger = Loss::for_test(1, u64::MAX);
+    assert_eq!(effects(of_stranger), [Effect::Listed, Effect::Listed]);
 }
 
 #[test]
