@@ -9,9 +9,11 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// CPU time that a process may use for each simulated minute. A seed needs about one second, so a process that takes
-/// more is in an endless loop. CPU time does not depend on what else the machine does.
+/// CPU time that a process may use for each simulated minute. One that takes more is in an endless loop. Unlike the time of the clock, this
+/// hardly depends on what else the machine does.
 const CPU_SECONDS_PER_MINUTE: f64 = 30.0;
+/// A run with regions goes on after its minutes, for a disaster or a split.
+const ENDING_MINUTES: f64 = 4.0;
 /// A process that uses no CPU time for this long waits for ever. Beside a compiler, a seed of low priority is slow, but not that slow.
 const STALL_MAX: Duration = Duration::from_secs(300);
 /// Lines of a process's standard error that are kept.
@@ -63,7 +65,8 @@ fn cpu_ticks(child: &Child) -> Option<u64> {
 
 fn wait(mut child: Child, seed: u64, minutes: f64) -> Report {
     let (mut ticks, mut progress) = (None, Instant::now());
-    let seconds = Duration::from_secs_f64(CPU_SECONDS_PER_MINUTE * minutes).as_secs();
+    let seconds = CPU_SECONDS_PER_MINUTE * (minutes + ENDING_MINUTES);
+    let seconds = Duration::from_secs_f64(seconds).as_secs();
     limit_cpu(&child, seconds);
     let read = |pipe: Option<Box<dyn std::io::Read + Send>>| {
         thread::spawn(move || {
