@@ -117,23 +117,12 @@ impl<'a> Disaster<'a> {
         for site in 0..world.sites.len() {
             require_signatures(world, &Cluster::of(world, site)).await;
         }
-        let repeats_number = matches!(self.ending, Ending::HomeRepeatsNumber);
-        if repeats_number {
+        if matches!(self.ending, Ending::HomeRepeatsNumber) {
             repeated_number::revoke(world).await;
-        }
-        if self.site == HOME {
-            self.add_late_keys().await;
-        }
-        lose_and_restore(
-            world,
-            self.site,
-            (&self.backup, self.records),
-            repeats_number,
-        )
-        .await?;
-        if repeats_number {
+            self.lose_site(true).await?;
             return repeated_number::return_region(world, &self.cluster(REGION)).await;
         }
+        self.lose_site(false).await?;
         if self.site == HOME {
             self.revoke_at_restored_home().await?;
         } else {
@@ -187,6 +176,14 @@ impl<'a> Disaster<'a> {
         }
         opening::check(world, "in the region", &[in_region]).await;
         self.check_destroyed(destroyed).await
+    }
+
+    async fn lose_site(&self, is_twice: bool) -> Result<()> {
+        if self.site == HOME {
+            self.add_late_keys().await;
+        }
+        let backup = (self.backup.as_slice(), self.records);
+        lose_and_restore(self.world, self.site, backup, is_twice).await
     }
 
     fn cluster(&self, site: usize) -> Cluster<'_> {
