@@ -221,8 +221,7 @@ impl<'a> Pass<'a> {
             .encode();
             let message = MergeRequest::signed_form(&request);
             let request = signed_request(&keys, self.home, request, &message)?;
-            let found = self.connection.merge(request).await?;
-            found.into_iter().for_each(&mut add);
+            (self.connection.merge(request).await?.into_iter()).for_each(&mut add);
             next = after;
         }
         Ok((lines, count))
