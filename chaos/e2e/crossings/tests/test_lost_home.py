@@ -260,6 +260,7 @@ class LostRevocations(unittest.TestCase):
         self.estate.stop("home")
         heir.vote("region take-over")
         heir("key disable pay/second")
+        heir(f"access remove '{self.RULE}'")
         until(lambda: not region.leased())
         heir.link("eu", region)
         heir.share("pay", "eu", "2s")
@@ -267,7 +268,17 @@ class LostRevocations(unittest.TestCase):
         self.estate.stop("heir")
         self.estate.start("home")
         self.estate.restore("home")
+        before = self.home.attempt("access list", check=True).stdout.decode()
+        self.assert_revocations_come_back()
+        self.assertIn("allow app user on pay", before)
+        self.assertIn("allow app user on pay", str(self.home("access list")))
+
+    @slow
+    def test_a_label_that_the_restored_home_has_changed_stays(self):
+        self.revoke()
+        self.home("key label pay/second owner=new")
         self.assert_is_disabled_again()
+        self.assertEqual(self.home("key get pay/second")["labels"], {"owner": "new"})
 
     @slow
     def test_an_outdated_copy_from_after_the_restore_takes_no_right_away(self):

@@ -47,8 +47,17 @@ impl Keys {
 
     /// Call this before the name of a key, or one of its aliases, changes. `name` may be either.
     pub(super) fn note_base(&self, shared: &mut Shared, name: &KeyName) {
+        self.note_restored(shared, name);
         if let Some(facts) = self.facts_in_split(shared, name) {
             shared.base.note_key(&mut shared.rows, facts);
+        }
+    }
+
+    /// Call this before each change of a key.
+    pub(super) fn note_restored(&self, shared: &mut Shared, name: &KeyName) {
+        if let Some((key, _)) = self.named(name) {
+            let made = (key.info.id, key.info.created_at);
+            (shared.base.losses).note_key(&mut shared.rows, made, || self.facts_of(key));
         }
     }
 

@@ -266,14 +266,13 @@ impl Keys {
         name: &KeyName,
         change: impl FnOnce(&mut Key, &mut Rows),
     ) {
+        self.note_restored(shared, name);
         let facts = self.facts_in_split(shared, name);
         let key = self
             .by_name
             .get_mut(name)
             .expect("the caller has found the key");
         let (id, before) = (key.info.id, key.bytes());
-        let lives = || key.lives().collect();
-        (shared.base.losses).note_key(&mut shared.rows, (id, key.info.created_at), lives);
         self.schedule.remove(key);
         let mut versions = Rows::default();
         let (primary, next) = (key.info.primary, key.info.next_primary());

@@ -2,22 +2,17 @@
 
 use super::facts::{KeyFacts, Past};
 use super::life::{Side, merge_life};
-use super::losses::Losses;
+use super::losses::{Loss, Losses};
+use super::row::{BASE_ROW, BaseRow, Part, encode};
 use super::split::Split;
-use crate::codec::{self, Later};
-use crate::ids::{KeyId, Revision, VersionNumber};
+use crate::codec;
+use crate::ids::{KeyId, VersionNumber};
 use crate::lifecycle::Life;
 use crate::names::KeyName;
 use crate::rows::{CorruptRow, RowSink, Rows, StoredRow, Table};
 use crate::rules::{Rule, Scope};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// Begins the name of each row. They follow the rows of regions.
-pub(crate) const BASE_ROW: &[u8] = b"+~";
-
-/// A key as a whole, or one of its versions.
-type Part = (KeyId, Option<VersionNumber>);
 
 /// All but `losses` is empty outside a split.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,23 +37,19 @@ pub struct KeyBase {
     pub(crate) destroyed: BTreeSet<Option<VersionNumber>>,
     /// Whether a restore has replayed a change of the key.
     pub(crate) is_replayed: bool,
-    /// The key as a restore in the split has left it, if it had changed before.
-    pub(crate) restored: Option<Box<KeyFacts>>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RuleBase {
     pub(crate) had_it: bool,
     pub(crate) is_replayed: bool,
-    /// Like [`KeyBase::restored`].
-    pub(crate) restored: Option<bool>,
 }
 
 impl RuleBase {
     pub(crate) fn new(had_it: bool) -> Self {
         Self {
             had_it,
-            ..Self::default()
+            is_replayed: false,
         }
     }
 }
@@ -69,35 +60,8 @@ impl KeyBase {
             facts,
             destroyed: BTreeSet::new(),
             is_replayed: false,
-            restored: None,
         }
     }
-}
-
-#[derive(Serialize, Deserialize)]
-pub(super) enum Row {
-    Split,
-    Key(KeyId),
-    Rule(Rule),
-    Recorded([u8; 16]),
-    LostLife(Part),
-    Losses,
-    RestoredLives((KeyId, Revision)),
-    RestoredRule((Rule, Revision)),
-}
-
-impl Row {
-    pub(super) fn name(&self) -> Vec<u8> {
-        [BASE_ROW, &codec::encode(self)].concat()
-    }
-
-    pub(super) fn save(&self, rows: &mut Rows, value: impl Serialize) {
-        rows.save_bytes(Table::Aliases, self.name(), encode(value));
-    }
-}
-
-pub(super) fn encode(value: impl Serialize) -> Vec<u8> {
-    codec::encode(&(value, Later(())))
 }
 
 impl Base {
@@ -122,7 +86,7 @@ impl Base {
     }
 
     pub(crate) fn put_split(&mut self, rows: &mut Rows, split: Split) {
-        Row::Split.save(rows, &split);
+        BaseRow::Split.save(rows, &split);
         self.split = Some(split.into());
     }
 
@@ -169,54 +133,27 @@ impl Base {
         }
     }
 
-    /// After a replay: makes the present state the base. Released names stay known.
+    /// Moves the base to the state after this restore, or else to the present one, which a replay has left. Released names stay known.
     pub(crate) fn move_up(
         &mut self,
         rows: &mut Rows,
+        restore: Option<Loss>,
         facts_of: impl Fn(KeyId) -> Option<KeyFacts>,
         has_rule: impl Fn(&Rule) -> bool,
     ) {
         for (rule, base) in &mut self.rules {
-            (base.had_it, base.is_replayed) = (has_rule(rule), true);
-            Row::Rule(rule.clone()).save(rows, *base);
-        }
-        for (id, mut base) in self.keys.clone() {
-            if let Some(facts) = facts_of(id) {
-                let name = base.facts.name;
-                (base.facts, base.is_replayed) = (KeyFacts { name, ..facts }, true);
-                self.put_key(rows, base);
-            }
-        }
-    }
-
-    /// After a restore in the split: keeps the present state as the base for copies from the lost time.
-    pub(crate) fn note_restore(
-        &mut self,
-        rows: &mut Rows,
-        facts_of: impl Fn(KeyId) -> Option<KeyFacts>,
-        has_rule: impl Fn(&Rule) -> bool,
-    ) {
-        for (rule, base) in &mut self.rules {
-            base.restored = Some(has_rule(rule));
-            Row::Rule(rule.clone()).save(rows, *base);
+            let restored = restore.and_then(|loss| self.losses.had_rule_after(loss, rule));
+            base.had_it = restored.unwrap_or_else(|| has_rule(rule));
+            base.is_replayed |= restore.is_none();
+            BaseRow::Rule(rule.clone()).save(rows, *base);
         }
         for (id, base) in &mut self.keys {
-            base.restored = facts_of(*id).map(Box::new);
-            Row::Key(*id).save(rows, &*base);
-        }
-    }
-
-    /// Makes the restored state the base, because the other site has all that came before it.
-    pub(crate) fn move_to_restore(&mut self, rows: &mut Rows) {
-        for (rule, base) in &mut self.rules {
-            base.had_it = base.restored.unwrap_or(base.had_it);
-            Row::Rule(rule.clone()).save(rows, *base);
-        }
-        for (id, base) in &mut self.keys {
-            if let Some(restored) = base.restored.as_deref().cloned() {
+            let restored = restore.and_then(|loss| self.losses.key_after(loss, *id));
+            if let Some(facts) = restored.cloned().or_else(|| facts_of(*id)) {
                 let name = base.facts.name.clone();
-                base.facts = KeyFacts { name, ..restored };
-                Row::Key(*id).save(rows, &*base);
+                base.facts = KeyFacts { name, ..facts };
+                base.is_replayed |= restore.is_none();
+                BaseRow::Key(*id).save(rows, &*base);
             }
         }
     }
@@ -225,14 +162,14 @@ impl Base {
         let is_kept = rule.scope == Scope::All || self.kept_for(rule.scope.keyring()).is_some();
         if self.split.is_some() && is_kept && !self.rules.contains_key(rule) {
             let base = RuleBase::new(had_it);
-            Row::Rule(rule.clone()).save(rows, base);
+            BaseRow::Rule(rule.clone()).save(rows, base);
             self.rules.insert(rule.clone(), base);
         }
     }
 
     pub(crate) fn note_lost_life(&mut self, rows: &mut Rows, part: Part, life: Life) {
         if !life.state.processes() {
-            Row::LostLife(part).save(rows, life);
+            BaseRow::LostLife(part).save(rows, life);
             self.lost_lives.insert(part, life);
         }
     }
@@ -258,7 +195,7 @@ impl Base {
     pub(crate) fn note_recorded(&mut self, rows: &mut Rows, digest: [u8; 16]) -> bool {
         let is_new = !self.has_recorded(digest);
         if is_new && self.split.is_some() {
-            Row::Recorded(digest).save(rows, ());
+            BaseRow::Recorded(digest).save(rows, ());
             self.recorded.insert(digest);
         }
         is_new
@@ -272,20 +209,22 @@ impl Base {
 
     pub(crate) fn load_row(&mut self, row: StoredRow<'_>) -> Result<(), CorruptRow> {
         match row.name(|it| codec::decode(it.strip_prefix(BASE_ROW)?).ok())? {
-            Row::Split => self.split = Some(row.only_field()?),
-            Row::Key(_) => self.insert_key(row.only_field()?),
-            Row::Rule(rule) => drop(self.rules.insert(rule, row.only_field()?)),
-            Row::Recorded(digest) => drop(self.recorded.insert(digest)),
-            Row::Losses => self.losses.all = row.only_field()?,
-            Row::RestoredLives(place) => drop(self.losses.lives.insert(place, row.only_field()?)),
-            Row::RestoredRule(place) => drop(self.losses.rules.insert(place, row.only_field()?)),
-            Row::LostLife(part) => drop(self.lost_lives.insert(part, row.only_field()?)),
+            BaseRow::Split => self.split = Some(row.only_field()?),
+            BaseRow::Key(_) => self.insert_key(row.only_field()?),
+            BaseRow::Rule(rule) => drop(self.rules.insert(rule, row.only_field()?)),
+            BaseRow::Recorded(digest) => drop(self.recorded.insert(digest)),
+            BaseRow::Losses => self.losses.all = row.only_field()?,
+            BaseRow::RestoredKey(place) => drop(self.losses.keys.insert(place, row.only_field()?)),
+            BaseRow::RestoredRule(place) => {
+                drop(self.losses.rules.insert(place, row.only_field()?))
+            }
+            BaseRow::LostLife(part) => drop(self.lost_lives.insert(part, row.only_field()?)),
         }
         Ok(())
     }
 
     fn put_key(&mut self, rows: &mut Rows, base: KeyBase) {
-        Row::Key(base.facts.id).save(rows, &base);
+        BaseRow::Key(base.facts.id).save(rows, &base);
         self.insert_key(base);
     }
 
@@ -296,12 +235,15 @@ impl Base {
     }
 
     fn rows(&self) -> BTreeMap<Vec<u8>, Vec<u8>> {
-        let split = self.split.iter().map(|it| (Row::Split, encode(it)));
-        let keys = self.keys.iter().map(|(id, it)| (Row::Key(*id), encode(it)));
-        let rules = (self.rules.iter()).map(|(it, had)| (Row::Rule(it.clone()), encode(had)));
-        let recorded = (self.recorded.iter()).map(|it| (Row::Recorded(*it), encode(())));
+        let split = self.split.iter().map(|it| (BaseRow::Split, encode(it)));
+        let keys = self
+            .keys
+            .iter()
+            .map(|(id, it)| (BaseRow::Key(*id), encode(it)));
+        let rules = (self.rules.iter()).map(|(it, had)| (BaseRow::Rule(it.clone()), encode(had)));
+        let recorded = (self.recorded.iter()).map(|it| (BaseRow::Recorded(*it), encode(())));
         let lives =
-            (self.lost_lives.iter()).map(|(part, life)| (Row::LostLife(*part), encode(life)));
+            (self.lost_lives.iter()).map(|(part, life)| (BaseRow::LostLife(*part), encode(life)));
         let all = split
             .chain(keys)
             .chain(rules)

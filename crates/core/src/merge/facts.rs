@@ -7,14 +7,12 @@ use crate::names::KeyName;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The states of each version, and of the whole key (`None`).
-pub(crate) type Lives = BTreeMap<Option<VersionNumber>, Life>;
-
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyFacts {
     pub id: KeyId,
     pub name: KeyName,
-    pub lives: Lives,
+    /// The states of each version, and of the whole key (`None`).
+    pub lives: BTreeMap<Option<VersionNumber>, Life>,
     /// Only of the parts that have one.
     pub pasts: BTreeMap<Option<VersionNumber>, Past>,
     pub labels: Labels,

@@ -1,9 +1,8 @@
-//! Keeps what each restore of this site may have lost, and the states and rules with which it has begun. A restored site cannot know which
+//! Keeps what each restore of this site may have lost, and the keys and rules with which it has begun. A restored site cannot know which
 //! other sites have the lost changes, or when they return. So this outlasts all splits.
 
-use super::base::{Row, encode};
-use super::facts::Lives;
-use super::split::RestorePoint;
+use super::facts::KeyFacts;
+use super::row::{BaseRow, encode};
 use crate::ids::{KeyId, Revision, TimeMs};
 use crate::rows::{Rows, Table};
 use crate::rules::Rule;
@@ -13,7 +12,9 @@ use std::collections::BTreeMap;
 /// The revisions that a restore may have lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Loss {
-    pub(crate) after: RestorePoint,
+    /// Where the restored state ends.
+    pub(crate) after: Revision,
+    pub(crate) time: TimeMs,
     /// The first entry of the new incarnation.
     pub(crate) resumed: Revision,
 }
@@ -23,7 +24,7 @@ pub(crate) struct Loss {
 pub(crate) struct Losses {
     /// The oldest comes first.
     pub(super) all: Vec<Loss>,
-    pub(super) lives: BTreeMap<(KeyId, Revision), Lives>,
+    pub(super) keys: BTreeMap<(KeyId, Revision), KeyFacts>,
     pub(super) rules: BTreeMap<(Rule, Revision), bool>,
 }
 
@@ -34,7 +35,7 @@ impl Losses {
 
     pub(crate) fn add(&mut self, rows: &mut Rows, loss: Loss) {
         self.all.push(loss);
-        Row::Losses.save(rows, &self.all);
+        BaseRow::Losses.save(rows, &self.all);
     }
 
     /// Call this before a key changes. Only the first change counts, and only of a key that the last restore has had.
@@ -42,13 +43,13 @@ impl Losses {
         &mut self,
         rows: &mut Rows,
         (id, created_at): (KeyId, TimeMs),
-        lives: impl FnOnce() -> Lives,
+        facts: impl FnOnce() -> KeyFacts,
     ) {
-        if let Some(loss) = self.all.last().filter(|loss| created_at <= loss.after.time) {
-            self.lives.entry((id, loss.resumed)).or_insert_with(|| {
-                let lives = lives();
-                Row::RestoredLives((id, loss.resumed)).save(rows, &lives);
-                lives
+        if let Some(loss) = self.all.last().filter(|loss| created_at <= loss.time) {
+            self.keys.entry((id, loss.resumed)).or_insert_with(|| {
+                let facts = facts();
+                BaseRow::RestoredKey((id, loss.resumed)).save(rows, &facts);
+                facts
             });
         }
     }
@@ -59,7 +60,7 @@ impl Losses {
             return;
         };
         let place = (rule.clone(), loss.resumed);
-        let row = Row::RestoredRule(place.clone());
+        let row = BaseRow::RestoredRule(place.clone());
         match self.rules.get(&place) {
             Some(restored) if *restored == had_it => {}
             Some(_) => {
@@ -73,10 +74,10 @@ impl Losses {
         }
     }
 
-    /// The states of a key after this restore. `None` if it has not changed since.
-    pub(crate) fn lives_after(&self, loss: Loss, id: KeyId) -> Option<&Lives> {
-        let mut later = (self.lives).range((id, loss.resumed)..=(id, Revision(u64::MAX)));
-        later.next().map(|(_, lives)| lives)
+    /// A key as this restore has left it. `None` if it has not changed since.
+    pub(crate) fn key_after(&self, loss: Loss, id: KeyId) -> Option<&KeyFacts> {
+        let mut later = (self.keys).range((id, loss.resumed)..=(id, Revision(u64::MAX)));
+        later.next().map(|(_, facts)| facts)
     }
 
     /// Whether the site had a rule after this restore. `None` if that has not changed since.
@@ -89,11 +90,11 @@ impl Losses {
         self.rules.keys().map(|(rule, _)| rule)
     }
 
-    pub(super) fn rows(&self) -> impl Iterator<Item = (Row, Vec<u8>)> {
-        let all = (!self.all.is_empty()).then(|| (Row::Losses, encode(&self.all)));
-        let lives = (self.lives.iter()).map(|(place, it)| (Row::RestoredLives(*place), encode(it)));
-        let rules =
-            (self.rules.iter()).map(|(place, it)| (Row::RestoredRule(place.clone()), encode(it)));
-        all.into_iter().chain(lives).chain(rules)
+    pub(super) fn rows(&self) -> impl Iterator<Item = (BaseRow, Vec<u8>)> {
+        let all = (!self.all.is_empty()).then(|| (BaseRow::Losses, encode(&self.all)));
+        let keys = (self.keys.iter()).map(|(place, it)| (BaseRow::RestoredKey(*place), encode(it)));
+        let rules = (self.rules.iter())
+            .map(|(place, it)| (BaseRow::RestoredRule(place.clone()), encode(it)));
+        all.into_iter().chain(keys).chain(rules)
     }
 }

@@ -10,13 +10,14 @@ mod facts;
 mod key;
 mod life;
 mod losses;
+mod row;
 mod rule;
 mod split;
 #[cfg(test)]
 mod tests;
 
 pub use base::KeyBase;
-pub(crate) use base::{BASE_ROW, Base, RuleBase};
+pub(crate) use base::{Base, RuleBase};
 pub(crate) use data_key::merge_data_key;
 pub(crate) use difference::{DataKeyStep, Effect};
 pub use difference::{Difference, Summary};
@@ -24,7 +25,9 @@ pub use facts::{DataKeyFacts, KeyFacts, Past};
 pub(crate) use key::{Keys, merge_key};
 pub use life::{Side, merge_life};
 pub(crate) use losses::Loss;
+pub(crate) use row::BASE_ROW;
+#[cfg(test)]
+pub(crate) use row::BaseRow;
 pub use rule::merge_rule;
 pub(crate) use rule::replaces;
-pub(crate) use split::RestorePoint;
 pub use split::{Basis, Erasure, Split};

@@ -1,5 +1,6 @@
 //! The time after a takeover or a restore, in which other sites may have what this one lacks.
 
+use super::losses::Loss;
 use crate::codec::Later;
 use crate::ids::{AuditSequence, ClusterId, KeyId, Revision, TimeMs, VersionNumber};
 use crate::names::{KeyringName, RegionName};
@@ -25,17 +26,10 @@ pub struct Split {
     /// If this site was restored: it may have lost its own changes after this revision.
     pub(crate) restored_after: Option<Revision>,
     /// The last restore, unless that has begun the split. Other sites may have returned and followed this one in the lost time.
-    pub(crate) restore: Option<RestorePoint>,
+    pub(crate) restore: Option<Loss>,
     /// A restore with `--until` has left this site's later changes out. No copy may bring them back.
     pub(crate) has_gone_back: bool,
     pub(crate) later: Later<()>,
-}
-
-/// Where a restored state ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct RestorePoint {
-    pub(crate) revision: Revision,
-    pub(crate) time: TimeMs,
 }
 
 /// What the base of a split is. The later a variant, the surer it is that the other site had the same state.

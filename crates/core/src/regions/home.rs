@@ -90,7 +90,7 @@ pub struct MergeFields {
     /// The other site of a pair that new secrets have ended. The takeovers of both sites still count, in the order of their epochs.
     pub(crate) former: Option<Box<Partner>>,
     /// For the keyrings of an earlier link: see [`Home::copied_from`].
-    pub(crate) kept_from: Option<ClusterId>,
+    pub(crate) kept_from: Option<CopiedFrom>,
     /// This standby was restored, and has not merged since. It may have been home in the lost time.
     pub(crate) is_restored: bool,
     /// The keyrings whose keys home is replacing, each with the entry at which home had all its material.
@@ -98,6 +98,15 @@ pub struct MergeFields {
     /// The keyrings in which home has ended versions that data keys here still needed.
     pub(crate) passes: BTreeMap<KeyringName, Pass>,
     later: Later<()>,
+}
+
+/// The home from which a copy has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct CopiedFrom {
+    /// The copy counts in its revisions.
+    pub(crate) cluster: ClusterId,
+    /// Its [`OtherSite`], whose rules it has.
+    pub(crate) other: Option<ClusterId>,
 }
 
 /// A key comes before its data keys. So a site spares a version that home has ended while it wraps data keys here, and then reads home's
@@ -167,12 +176,15 @@ impl Home {
         self.keyrings.values().any(|it| it.share == Revision(0))
     }
 
-    /// The cluster in whose revisions the copies count. `None` if this site has kept them since before level 5, or in a pair.
-    pub(crate) fn copied_from(&self) -> Option<ClusterId> {
+    /// `None` if this site has kept its copies since before level 5, or in a pair.
+    pub(crate) fn copied_from(&self) -> Option<CopiedFrom> {
         if self.keeps_keys_of_another() {
             self.merging().kept_from
         } else {
-            Some(self.cluster)
+            Some(CopiedFrom {
+                cluster: self.cluster,
+                other: self.other.as_ref().map(|site| site.cluster),
+            })
         }
     }
 

@@ -47,6 +47,7 @@ pub use decision::{Decision, authority_digests};
 pub use fence::Fence;
 pub use forwarded::{ForwardedCall, Topic};
 pub(crate) use hand_back::kept_items;
+pub(crate) use home::CopiedFrom;
 pub(crate) use home::Pass;
 pub use home::{Decisions, Home, MergeFields};
 pub use inheritance::Inheritance;

@@ -211,9 +211,6 @@ impl State {
             base: self.shared.base.key(key.info.id).cloned(),
             last_use: key.versions.last_use(),
         };
-        if let Some(base) = &mut states.base {
-            base.restored = None;
-        }
         // A request has no room for the largest labels and aliases twice.
         let is_large = codec::encoded_bytes(&states) > STATES_PAGE_BYTES;
         if let Some(base) = states.base.as_mut().filter(|_| is_large) {

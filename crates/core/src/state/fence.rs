@@ -62,8 +62,10 @@ impl State {
             .home()
             .filter(|_| self.regions.partner_with(id).is_some());
         if let Some(mut home) = home.cloned() {
-            if self.has_ended_split(&home, claim) {
-                self.shared.base.move_to_restore(&mut self.shared.rows);
+            // The other site has all that came before the restore.
+            let restore = self.shared.base.split().and_then(|split| split.restore);
+            if restore.is_some() && self.has_ended_split(&home, claim) {
+                self.move_base_up(restore);
             }
             if let Some(partner) = &mut home.later.partner {
                 partner.epoch = partner.epoch.max(claim.epoch.unwrap_or(0));

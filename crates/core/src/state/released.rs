@@ -12,7 +12,7 @@ use crate::clouds::{CloudCopy, CloudTarget, ObservedKey};
 use crate::custody::{Custody, Succession};
 use crate::keys::{Alias, DataKey, ImportJob, KeyInfo, KeyVersion, Usage};
 use crate::members::Members;
-use crate::merge::{Loss, Split};
+use crate::merge::{BaseRow, Split};
 use crate::places::{BackupJobs, Exported};
 use crate::proposal::Proposal;
 use crate::protection::{CustodianRequest, Decided, Ending, Periods};
@@ -48,7 +48,7 @@ fn outputs() -> Vec<Probe<()>> {
     all! {
         Outcome, Account, Alias, AppliedBatch, Archived, CloudCopy, CloudTarget, Custody, DataKey, ImportJob, Incarnations, KeyInfo,
         KeySet, KeyVersion, Login, Members, Meta, Meter, Proposal, Remembered, Row, Rule, ObservedKey, Succession, TargetStatus, Usage,
-        BackupJobs, CustodianRequest, Decided, Ending, Exported, Fence, Home, Loss, Periods, Split
+        BackupJobs, BaseRow, CustodianRequest, Decided, Ending, Exported, Fence, Home, Periods, Split
     }
 }
 

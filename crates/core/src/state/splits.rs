@@ -8,7 +8,7 @@ use crate::entry::Entry;
 use crate::ids::{ClusterId, Fingerprint, Revision, TimeMs, VersionNumber};
 use crate::keys::{Key, Restoration};
 use crate::level::{Feature, Level};
-use crate::merge::{Basis, Loss, RestorePoint, Split};
+use crate::merge::{Basis, Loss, Split};
 use crate::names::{KeyName, KeyringName, PrincipalName, RegionName};
 use crate::refusal::{PairRefusal, Refusal};
 use crate::regions::{Ballot, Decision, Home, LinkState, Proof, Regions, Role};
@@ -121,15 +121,11 @@ impl State {
         let Some(mut split) = self.shared.base.split().filter(|it| it.is_open()).cloned() else {
             return;
         };
-        let facts_of = |id| Some(self.keys.facts_of(self.keys.by_id(id)?));
-        let has_rule = |rule: &_| self.access.contains(rule);
         if restoration.until.is_some() {
             (split.has_gone_back, split.restored_after, split.restore) = (true, None, None);
         } else {
             if split.basis != Basis::Backup || split.restored_after.is_some() {
-                let (revision, time) = (restoration.through, self.time);
-                split.restore = Some(RestorePoint { revision, time });
-                (self.shared.base).note_restore(&mut self.shared.rows, facts_of, has_rule);
+                split.restore = self.shared.base.losses.all().last().copied();
             }
             split.restored_after.get_or_insert(restoration.through);
         }
@@ -143,16 +139,25 @@ impl State {
                 .keyrings
                 .values_mut()
                 .for_each(|it| *it = newest.max(*it));
-            (self.shared.base).move_up(&mut self.shared.rows, facts_of, has_rule);
+            self.move_base_up(None);
         }
         self.shared.base.put_split(&mut self.shared.rows, split);
     }
 
+    pub(super) fn move_base_up(&mut self, restore: Option<Loss>) {
+        let facts_of = |id| Some(self.keys.facts_of(self.keys.by_id(id)?));
+        let has_rule = |rule: &_| self.access.contains(rule);
+        (self.shared.base).move_up(&mut self.shared.rows, restore, facts_of, has_rule);
+    }
+
     /// Other sites may have what came after the restored state, also if this state knows of no such site.
     pub(super) fn note_loss(&mut self, restoration: &Restoration, resumed: Revision) {
-        let (revision, time) = (restoration.through, self.time);
-        let after = RestorePoint { revision, time };
-        (self.shared.base.losses).add(&mut self.shared.rows, Loss { after, resumed });
+        let loss = Loss {
+            after: restoration.through,
+            time: self.time,
+            resumed,
+        };
+        self.shared.base.losses.add(&mut self.shared.rows, loss);
     }
 
     /// A restored home may only now hear of a site that has the lost changes. The split makes sure that each is merged once.
@@ -169,7 +174,7 @@ impl State {
         let split = self.shared.base.split_of(keyring.as_str());
         if split.is_none_or(|split| split.awaited.get(&site.0) != Some(&site.1)) {
             let keyrings = [(keyring.clone(), NO_COPY)];
-            self.begin_split((entry, loss.after.time), Basis::Unknown, keyrings, [site]);
+            self.begin_split((entry, loss.time), Basis::Unknown, keyrings, [site]);
         }
     }
 

@@ -8,7 +8,7 @@ use super::keys::encrypt;
 use super::parting::{Decision, forget, give_up, leave, link_again, take_over};
 use super::restore::{lose_and_restore, take_backup};
 use super::votes::require_signatures;
-use super::{keys, opening, repeated_number};
+use super::{keys, lost_rule, opening, repeated_number};
 use crate::invariants::regions::logs_and_disks;
 use crate::plan::{HEALING, Stream, rng};
 use crate::world::machine::Machine;
@@ -41,6 +41,8 @@ enum Ending {
     /// The backup is from before the keyrings were shared, so home gives a lost version's number to other material. It is restored
     /// twice.
     HomeRepeatsNumber,
+    /// The backup knows no region. One takes over and removes a rule, and the other brings its copy to the restored home.
+    HeirLost,
     RegionLinkedAgain(Option<Decision>),
     RestoredRegionTakesOver,
 }
@@ -69,10 +71,11 @@ impl<'a> Disaster<'a> {
             2 => (Ending::RestoredRegionTakesOver, REGION),
             3..6 => (Ending::HomeLost, HOME),
             6 if world.plan.upgrades.is_empty() => (Ending::HomeRepeatsNumber, HOME),
+            7 if world.plan.upgrades.is_empty() && rng.random() => (Ending::HeirLost, HOME),
             _ => (Ending::HomeLinkedAgain, HOME),
         };
-        let (backup, records) = if matches!(ending, Ending::HomeRepeatsNumber) {
-            repeated_number::add_rule(world).await;
+        let (backup, records) = if matches!(ending, Ending::HomeRepeatsNumber | Ending::HeirLost) {
+            lost_rule::add(world, &Cluster::of(world, HOME)).await;
             let backup = take_backup(world, HOME).await;
             (backup, logs_and_disks::leaves(&world.sites[HOME]).len())
         } else {
@@ -117,11 +120,37 @@ impl<'a> Disaster<'a> {
         for site in 0..world.sites.len() {
             require_signatures(world, &Cluster::of(world, site)).await;
         }
-        if matches!(self.ending, Ending::HomeRepeatsNumber) {
-            repeated_number::revoke(world).await;
-            self.lose_site(true).await?;
-            return repeated_number::return_region(world, &self.cluster(REGION)).await;
+        match self.ending {
+            Ending::HomeRepeatsNumber => self.repeat_number().await,
+            Ending::HeirLost => self.lose_heir().await,
+            _ => self.restore_linked_site(destroyed).await,
         }
+    }
+
+    async fn repeat_number(&self) -> Result<()> {
+        repeated_number::revoke(self.world).await;
+        self.lose_site(true).await?;
+        repeated_number::return_region(self.world, &self.cluster(REGION)).await
+    }
+
+    async fn lose_heir(&self) -> Result<()> {
+        self.lose_site(false).await?;
+        let world = self.world;
+        let [home, region, heir] = [HOME, REGION, HEIR].map(|site| self.cluster(site));
+        take_over(world, &heir).await;
+        lost_rule::remove(world, &heir).await;
+        self.hand_back(&heir).await?;
+        let in_region = world.client("app", region.machines, true);
+        for key in [ROTATED, UNSHARED] {
+            until_done(world, || encrypt(world, &in_region, REGION, key)).await;
+        }
+        lost_rule::add_another(world, &home).await;
+        link_again(world, &region, &home, Some(Decision::HandBack)).await;
+        lost_rule::check(world, &home).await
+    }
+
+    async fn restore_linked_site(&self, destroyed: &[Vec<u8>]) -> Result<()> {
+        let world = self.world;
         self.lose_site(false).await?;
         if self.site == HOME {
             self.revoke_at_restored_home().await?;
@@ -157,7 +186,7 @@ impl<'a> Disaster<'a> {
                 self.hand_back(&home).await?;
                 give_up(world, &home).await;
             }
-            Ending::HomeRepeatsNumber => unreachable!("it has ended above"),
+            Ending::HomeRepeatsNumber | Ending::HeirLost => unreachable!("its backup has no link"),
             Ending::RegionLinkedAgain(decision) => {
                 forget(world, &region, &home).await;
                 link_again(world, &region, &home, decision).await;

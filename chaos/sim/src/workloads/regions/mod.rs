@@ -8,6 +8,7 @@ mod founding;
 mod hsm;
 mod keys;
 mod levels;
+mod lost_rule;
 mod names;
 mod opening;
 pub(crate) mod pair;

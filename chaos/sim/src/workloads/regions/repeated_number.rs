@@ -3,8 +3,8 @@
 use super::admin::Admin;
 use super::cluster::{Cluster, until_done};
 use super::founding::link;
-use super::keys;
 use super::parting::{hand_back, take_over};
+use super::{keys, lost_rule};
 use crate::world::regions::keys::ROTATED;
 use crate::world::regions::{HOME, World};
 use anyhow::{Context as _, Result, ensure};
@@ -18,28 +18,10 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// A region that keeps its copy sends its states again in this time.
 const NEXT_MERGE: Duration = Duration::from_secs(12);
 const FENCE_MAX: Duration = Duration::from_secs(10);
-/// The backup has this rule, and only the region knows that it is removed.
-const LOST_RULE: &str = "allow leaver user on cards";
-/// The restored home adds this one.
-const NEW_RULE: &str = "allow newcomer user on cards";
-
-async fn change_rules(world: &World, request: v1::ChangeRulesRequest) {
-    let admin = Cluster::of(world, HOME).client(world, "admin");
-    let request = v1::ChangeRulesRequest {
-        request_id: admin.request_id().into(),
-        ..request
-    };
-    until_done(world, || admin.change_rules(request.clone())).await;
-}
-
-/// Before the backup.
-pub(super) async fn add_rule(world: &World) {
-    change_rules(world, requests::add_rule(LOST_RULE)).await;
-}
 
 /// Before home is lost: removes the rule, compromises the versions 1 and 2, and destroys version 3. The backup has only the first.
 pub(super) async fn revoke(world: &World) {
-    change_rules(world, requests::remove_rule(LOST_RULE)).await;
+    lost_rule::remove(world, &Cluster::of(world, HOME)).await;
     for _ in 0..3 {
         keys::rotate(&Admin::new(world)).await;
     }
@@ -60,7 +42,7 @@ pub(super) async fn return_region(world: &World, region: &Cluster<'_>) -> Result
     for _ in 0..2 {
         keys::rotate(&Admin::of(world, &home)).await;
     }
-    change_rules(world, requests::add_rule(NEW_RULE)).await;
+    lost_rule::add_another(world, &home).await;
     link(world, region, &home).await;
     let names_conflict = |followed: v1::Home| followed.problem.contains("other material");
     let conflict = async {
@@ -83,12 +65,7 @@ pub(super) async fn return_region(world: &World, region: &Cluster<'_>) -> Result
         merged == [KeyState::Compromised, KeyState::Active, KeyState::Disabled],
         "the versions 2 and 3 are home's own, and only version 1 is the region's, but their states are {merged:?}"
     );
-    let rules = until_done(world, || admin.list_rules(v1::ListRulesRequest::default())).await;
-    let has = |line| rules.rules.iter().any(|rule| rule.text == line);
-    ensure!(
-        !has(LOST_RULE) && has(NEW_RULE),
-        "the merge has not told the region's removal of a rule from home's new rule"
-    );
+    lost_rule::check(world, &home).await?;
     let request = v1::TransitionRequest {
         request_id: admin.request_id().into(),
         version: 3,

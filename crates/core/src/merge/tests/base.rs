@@ -5,7 +5,7 @@ use crate::codec::Later;
 use crate::context::Labels;
 use crate::ids::{AuditSequence, ClusterId, KeyId, Revision, TimeMs};
 use crate::lifecycle::Life;
-use crate::merge::{Base, Basis, KeyFacts, Loss, Past, RestorePoint, RuleBase, Split};
+use crate::merge::{Base, Basis, KeyFacts, Loss, Past, RuleBase, Split};
 use crate::names::{KeyName, KeyringName, RegionName};
 use crate::rows::{RowSink, Rows, StoredRow, Table};
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,9 +35,9 @@ impl Split {
 impl Loss {
     /// The time of the restored state is the number of its revision.
     pub(crate) fn for_test(after: u64, resumed: u64) -> Self {
-        let (revision, time) = (Revision(after), TimeMs(after));
         Self {
-            after: RestorePoint { revision, time },
+            after: Revision(after),
+            time: TimeMs(after),
             resumed: Revision(resumed),
         }
     }
@@ -102,24 +102,24 @@ fn only_the_lost_revisions_outlast_a_split() {
 }
 
 #[test]
-fn each_restore_keeps_the_states_and_rules_with_which_it_began() {
+fn each_restore_keeps_the_keys_and_rules_with_which_it_began() {
     let (mut base, mut rows) = in_split(Split::for_test(Basis::Copy));
     let [first, second] = [Loss::for_test(3, 9), Loss::for_test(12, 20)];
     let [old, new, passing] =
         ["ann", "bob", "cid"].map(|it| rule(&format!("allow {it} user on a")));
-    let lives = |state| facts("a/k", state).lives;
+    let key = |state| facts("a/k", state);
     let (losses, late) = (&mut base.losses, KeyId([3; 16]));
     losses.note_rule(&mut rows, &old, false);
     losses.add(&mut rows, first);
     for state in ["ACTIVE", "SUSPENDED"] {
-        losses.note_key(&mut rows, (KEY, TimeMs(3)), || lives(state));
+        losses.note_key(&mut rows, (KEY, TimeMs(3)), || key(state));
     }
-    losses.note_key(&mut rows, (late, TimeMs(4)), || lives("ACTIVE"));
+    losses.note_key(&mut rows, (late, TimeMs(4)), || key("ACTIVE"));
     losses.note_rule(&mut rows, &old, true);
-    assert_eq!(losses.lives_after(first, late), None);
+    assert_eq!(losses.key_after(first, late), None);
     losses.add(&mut rows, second);
-    assert_eq!(losses.lives_after(second, KEY), None);
-    losses.note_key(&mut rows, (KEY, TimeMs(3)), || lives("COMPROMISED"));
+    assert_eq!(losses.key_after(second, KEY), None);
+    losses.note_key(&mut rows, (KEY, TimeMs(3)), || key("COMPROMISED"));
     for (rule, had_it) in [(&new, false), (&passing, false), (&passing, true)] {
         losses.note_rule(&mut rows, rule, had_it);
     }
@@ -128,15 +128,15 @@ fn each_restore_keeps_the_states_and_rules_with_which_it_began() {
     assert_saved(&base, &rows);
     let after = |loss| {
         let rules = [&old, &new, &passing].map(|it| base.losses.had_rule_after(loss, it));
-        (base.losses.lives_after(loss, KEY).cloned(), rules)
+        (base.losses.key_after(loss, KEY).cloned(), rules)
     };
     assert_eq!(
         after(first),
-        (Some(lives("ACTIVE")), [Some(true), Some(false), None])
+        (Some(key("ACTIVE")), [Some(true), Some(false), None])
     );
     assert_eq!(
         after(second),
-        (Some(lives("COMPROMISED")), [None, Some(false), None])
+        (Some(key("COMPROMISED")), [None, Some(false), None])
     );
 }
 
@@ -166,25 +166,42 @@ fn a_base_moves_to_a_replayed_or_restored_state_and_keeps_the_name() {
     base.note_key(&mut rows, facts("a/k", "ACTIVE"));
     base.note_rule(&mut rows, &right, false);
     let both = |base: &Base| (base.key(KEY).unwrap().facts.clone(), base.rules()[&right]);
-    let replayed = |had_it, restored| RuleBase {
+    let rule_base = |had_it, is_replayed| RuleBase {
         had_it,
-        is_replayed: true,
-        restored,
+        is_replayed,
     };
+    let is_replayed = |base: &Base| base.key(KEY).unwrap().is_replayed;
+    let loss = Loss::for_test(3, 9);
+    base.losses.add(&mut rows, loss);
 
-    base.move_up(&mut rows, |_| Some(facts("a/l", "SUSPENDED")), |_| true);
-    let suspended = facts("a/k", "SUSPENDED");
-    assert_eq!(both(&base), (suspended.clone(), replayed(true, None)));
-    assert_saved(&base, &rows);
+    base.move_up(
+        &mut rows,
+        Some(loss),
+        |_| Some(facts("a/l", "DEACTIVATED")),
+        |_| true,
+    );
+    assert_eq!(
+        both(&base),
+        (facts("a/k", "DEACTIVATED"), rule_base(true, false))
+    );
+    assert!(!is_replayed(&base));
 
-    base.note_restore(&mut rows, |_| Some(facts("a/l", "COMPROMISED")), |_| false);
-    assert_eq!(both(&base), (suspended, replayed(true, Some(false))));
-    assert_saved(&base, &rows);
-
-    base.move_to_restore(&mut rows);
-    let compromised = facts("a/k", "COMPROMISED");
-    assert_eq!(both(&base), (compromised, replayed(false, Some(false))));
-    assert_saved(&base, &rows);
+    (base.losses).note_key(&mut rows, (KEY, TimeMs(3)), || facts("a/l", "COMPROMISED"));
+    base.losses.note_rule(&mut rows, &right, false);
+    for (restore, state, had_it) in [
+        (None, "SUSPENDED", true),
+        (Some(loss), "COMPROMISED", false),
+    ] {
+        base.move_up(
+            &mut rows,
+            restore,
+            |_| Some(facts("a/l", "SUSPENDED")),
+            |_| true,
+        );
+        assert_eq!(both(&base), (facts("a/k", state), rule_base(had_it, true)));
+        assert!(is_replayed(&base));
+        assert_saved(&base, &rows);
+    }
 }
 
 #[test]

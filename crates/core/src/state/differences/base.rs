@@ -6,7 +6,7 @@ use crate::limits::INDEX_GAP;
 use crate::merge::{Basis, Loss, Split};
 use crate::names::KeyringName;
 use crate::places::{Place, PlaceKind};
-use crate::regions::{Source, StatesPage};
+use crate::regions::{CopiedFrom, Source, StatesPage};
 use crate::state::State;
 use crate::state::splits::NO_COPY;
 
@@ -15,9 +15,11 @@ use crate::state::splits::NO_COPY;
 pub(super) enum BaseOf {
     Home,
     /// Home was restored during the split, and the site has a copy from the lost time. The base is the restored state.
-    RestoredHome,
-    /// The copy has what this restore of home has lost, and no split has the base of that time. It is the restored states and rules.
+    RestoredHome(Loss),
+    /// The copy has what this restore of home has lost, and no split has the base of that time. It is the restored state.
     UnawareHome(Loss),
+    /// Like [`Self::UnawareHome`], but nothing shows that the copy's home has ever had this site's rules. So they have no base.
+    Stranger(Loss),
     ReturningSite,
     /// The site is restored to a state before home's base. Its own base counts, except for what it has replayed: that may never
     /// have reached home.
@@ -28,6 +30,15 @@ pub(super) enum BaseOf {
 }
 
 impl BaseOf {
+    /// The restore whose keys are the base.
+    pub(super) fn restore(self) -> Option<Loss> {
+        let (Self::RestoredHome(loss) | Self::UnawareHome(loss) | Self::Stranger(loss)) = self
+        else {
+            return None;
+        };
+        Some(loss)
+    }
+
     pub(super) fn for_item(self, is_replayed: bool) -> Self {
         if self == Self::RestoredSite && is_replayed {
             Self::Home
@@ -40,7 +51,8 @@ impl BaseOf {
 impl State {
     /// The restore that has lost changes in this page, if no split has the base of that time.
     pub(in crate::state) fn loss_in(&self, page: &StatesPage, site: Returning) -> Option<Loss> {
-        let (BaseOf::UnawareHome(loss), _) = self.base_for(page, site) else {
+        let (BaseOf::UnawareHome(loss) | BaseOf::Stranger(loss), _) = self.base_for(page, site)
+        else {
             return None;
         };
         Some(loss)
@@ -56,22 +68,24 @@ impl State {
             .and_then(|split| split.keyrings.get(&page.keyring))
             .copied();
         // The other site of a pair can only have a copy of this site's own keys.
-        let from = if is_of_pair {
-            self.cluster
+        let origin = if is_of_pair {
+            let other = None;
+            self.cluster.map(|cluster| CopiedFrom { cluster, other })
         } else {
             page.copied_from
         };
+        let from = origin.map(|origin| origin.cluster);
         let base = match page.source {
             // A first copy that is not complete lacks rules that nobody has removed.
             Source::Copy(Revision(0)) => BaseOf::Outdated,
             Source::Copy(whole) => {
                 let kept = split.and_then(|split| self.base_of_copy((split, known), from, whole));
-                let lost = from
+                let lost = origin
                     .and_then(|from| self.base_after_losses(&page.keyring, (from, whole), site));
                 // The merge of this very copy may have begun the split, and a further restore moves the base of a split.
                 let is_sure = |base: &BaseOf| {
                     split.is_some_and(|split| match split.restore {
-                        Some(_) if from == self.cluster => *base == BaseOf::RestoredHome,
+                        Some(_) if from == self.cluster => matches!(base, BaseOf::RestoredHome(_)),
                         Some(_) | None => known != Some(NO_COPY) || split.is_of_restored_site(),
                     })
                 };
@@ -90,43 +104,51 @@ impl State {
         // A site that has taken its keyrings back does not know when the other one took them.
         let has_taken_back =
             ours != Basis::Copy && matches!(base, BaseOf::ReturningSite | BaseOf::Nobody);
-        let restore = split.and_then(|split| split.restore);
-        let since = match (base, restore) {
-            (BaseOf::RestoredHome, Some(restore)) => restore.time,
-            (BaseOf::UnawareHome(loss), _) => loss.after.time,
-            _ => split
-                .filter(|_| !has_taken_back)
-                .map_or_default(|split| split.at),
-        };
-        (base, since)
+        let began = split.filter(|_| !has_taken_back).map(|split| split.at);
+        let since = base.restore().map(|loss| loss.time).or(began);
+        (base, since.unwrap_or_default())
     }
 
     /// `None` unless the copy may have changes that a restore of this site has lost.
     fn base_after_losses(
         &self,
         keyring: &KeyringName,
-        (from, whole): (ClusterId, Revision),
+        (from, whole): (CopiedFrom, Revision),
         site: Returning,
     ) -> Option<BaseOf> {
         let losses = self.shared.base.losses.all();
         let first = *losses.first().filter(|_| site != Returning::Again)?;
-        if Some(from) != self.cluster {
-            // That cluster may have taken over in any lost time. It may also be a stranger, which never had home's rules.
-            let resumed = NO_COPY;
-            let is_known = self.regions.home().is_some_and(|home| home.cluster == from);
-            return (!is_known).then_some(BaseOf::UnawareHome(Loss { resumed, ..first }));
+        if Some(from.cluster) != self.cluster {
+            // That cluster may have taken over in any lost time. The last restored state may take away too much, but never too little.
+            let resumed = losses.last()?.resumed;
+            return self.base_of_heir(from, Loss { resumed, ..first });
         }
-        let loss = *losses.iter().rfind(|loss| loss.after.revision < whole)?;
+        let loss = *losses.iter().rfind(|loss| loss.after < whole)?;
         // Two restores of one backup resume with the same revision. So a later copy may be from the other one, unless this site knows
         // the share.
         let is_its_share = |place: &Place| {
             matches!(&place.kind, PlaceKind::FormerRegion(shared) if shared == keyring)
                 && place.since <= whole
-                && place.until > loss.after.time
+                && place.until > loss.time
         };
         let is_lost = whole < loss.resumed
             || (site == Returning::Region && !self.places().all().values().any(is_its_share));
         is_lost.then_some(BaseOf::UnawareHome(loss))
+    }
+
+    /// For a copy from another cluster. `None` if that has been this site's home.
+    fn base_of_heir(&self, from: CopiedFrom, loss: Loss) -> Option<BaseOf> {
+        let home = self.regions.home();
+        let partner = home.filter(|home| home.later.shares_rules);
+        let has_our_rules =
+            |site| [self.cluster, partner.map(|it| it.cluster)].contains(&Some(site));
+        if home.is_some_and(|home| home.cluster == from.cluster) {
+            None
+        } else if from.other.is_some_and(has_our_rules) {
+            Some(BaseOf::UnawareHome(loss))
+        } else {
+            Some(BaseOf::Stranger(loss))
+        }
     }
 
     /// `None` if the copy is surely older than the split. `whole` is a revision of the cluster `from`, and `known` that of the copy with
@@ -141,11 +163,8 @@ impl State {
         let old_home = old_home.filter(|_| split.basis == Basis::Copy);
         let from = from.or(old_home).or(self.cluster);
         let is_outdated = if from == self.cluster {
-            if split
-                .restore
-                .is_some_and(|restore| restore.revision < whole)
-            {
-                return Some(BaseOf::RestoredHome);
+            if let Some(loss) = split.restore.filter(|loss| loss.after < whole) {
+                return Some(BaseOf::RestoredHome(loss));
             }
             split.restored_after.is_none_or(|after| whole <= after)
         } else {

@@ -5,7 +5,7 @@ use super::base::BaseOf;
 use crate::ids::VersionNumber;
 use crate::keys::{Key, Keys, is_person_key, name_after_merge};
 use crate::lifecycle::{KeyState, Life, Transition};
-use crate::merge::{self, Difference, Effect, KeyFacts, Loss, Side, merge_key, merge_life};
+use crate::merge::{self, Difference, Effect, KeyFacts, Side, merge_key, merge_life};
 use crate::regions::KeyStates;
 use conclave_record::DurationMs;
 use std::collections::BTreeSet;
@@ -38,16 +38,12 @@ impl Comparison<'_> {
                 .collect();
         }
         let is_replayed = theirs.base.as_ref().is_some_and(|it| it.is_replayed);
-        let restored;
+        let losses = &self.state.shared.base.losses;
         let base = match self.base.for_item(is_replayed) {
-            BaseOf::UnawareHome(loss) => {
-                restored = self.as_restored(&ours, loss);
-                Some(&restored)
+            BaseOf::RestoredHome(loss) | BaseOf::UnawareHome(loss) | BaseOf::Stranger(loss) => {
+                Some(losses.key_after(loss, ours.id).unwrap_or(&ours))
             }
             BaseOf::Home => Some(own_base.map_or(&ours, |it| &it.facts)),
-            BaseOf::RestoredHome => Some(own_base.map_or(&ours, |base| {
-                base.restored.as_deref().unwrap_or(&base.facts)
-            })),
             BaseOf::ReturningSite | BaseOf::RestoredSite => {
                 Some(theirs.base.as_ref().map_or(facts, |it| &it.facts))
             }
@@ -80,17 +76,6 @@ impl Comparison<'_> {
             ));
         }
         found
-    }
-
-    /// Home's key with the states that it had after a restore.
-    fn as_restored(&self, ours: &KeyFacts, loss: Loss) -> KeyFacts {
-        let base = &self.state.shared.base;
-        let changed = base.losses.lives_after(loss, ours.id);
-        let lives = ours.lives.iter().chain(changed.into_iter().flatten());
-        KeyFacts {
-            lives: lives.map(|(part, life)| (*part, *life)).collect(),
-            ..base.key(ours.id).map_or(ours, |base| &base.facts).clone()
-        }
     }
 
     fn destroyed_key(&self, key: &Key, theirs: &KeyStates) -> Option<Difference> {

@@ -36,7 +36,7 @@ impl Comparison<'_> {
     fn may_repeat_numbers(&self) -> bool {
         let lacks_keyring =
             |split: &Split| split.is_of_restored_site() && !split.covers(self.keyring.as_str());
-        matches!(self.base, BaseOf::UnawareHome(_))
+        matches!(self.base, BaseOf::UnawareHome(_) | BaseOf::Stranger(_))
             || self.state.shared.base.split().is_some_and(lacks_keyring)
     }
 }

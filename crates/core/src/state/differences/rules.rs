@@ -9,7 +9,6 @@ use crate::merge::{Difference, Effect, merge_rule, replaces};
 use crate::names::KeyName;
 use crate::regions::RuleRange;
 use crate::rules::{self, EVERY, Identity, Permission, Rule, Scope};
-use crate::state::splits::NO_COPY;
 use std::collections::BTreeSet;
 
 const NOT_GIVEN: &str = "only the returning site has it. Home does not get it";
@@ -103,15 +102,12 @@ impl Comparison<'_> {
         );
         let base = match self.base.for_item(theirs.is_replayed) {
             BaseOf::Home => Some(own.map_or(here, |base| base.had_it)),
-            BaseOf::RestoredHome => {
-                Some(own.map_or(here, |base| base.restored.unwrap_or(base.had_it)))
-            }
-            BaseOf::UnawareHome(loss) => {
+            BaseOf::RestoredHome(loss) | BaseOf::UnawareHome(loss) => {
                 let had_it = self.state.shared.base.losses.had_rule_after(loss, rule);
-                (loss.resumed != NO_COPY).then_some(had_it.unwrap_or(here))
+                Some(had_it.unwrap_or(here))
             }
             BaseOf::ReturningSite | BaseOf::RestoredSite => Some(theirs.had_it),
-            BaseOf::Nobody | BaseOf::Outdated => None,
+            BaseOf::Stranger(_) | BaseOf::Nobody | BaseOf::Outdated => None,
         };
         (base, here, there)
     }

@@ -4,15 +4,15 @@ mod pages;
 
 use super::Returning::{self, Again, Partner, Region};
 use super::base::BaseOf::{
-    self, Home, Nobody, Outdated, RestoredHome, RestoredSite, ReturningSite, UnawareHome,
+    self, Home, Nobody, Outdated, RestoredHome, RestoredSite, ReturningSite, Stranger, UnawareHome,
 };
 use crate::codec::Later;
 use crate::ids::{ClusterId, PlaceId, Revision, TimeMs};
 use crate::limits::INDEX_GAP;
-use crate::merge::{Basis, Loss, RestorePoint, Split};
+use crate::merge::{Basis, Loss, Split};
 use crate::names::KeyringName;
 use crate::places::{Place, PlaceKind};
-use crate::regions::{self, Source, States, StatesPage};
+use crate::regions::{self, CopiedFrom, Source, States, StatesPage};
 use crate::state::State;
 use crate::state::splits::NO_COPY;
 use std::collections::BTreeSet;
@@ -36,7 +36,10 @@ fn page(source: Source, from: Option<ClusterId>) -> StatesPage {
     StatesPage {
         keyring: KeyringName::new("a").unwrap(),
         source,
-        copied_from: from,
+        copied_from: from.map(|cluster| CopiedFrom {
+            cluster,
+            other: None,
+        }),
         states: States::Keys(Vec::new(), Vec::new()),
         never_received: BTreeSet::new(),
         later: Later(()),
@@ -97,11 +100,11 @@ fn after_a_restore_a_copy_from_the_lost_time_counts() {
     ];
     assert_copies(&site(Some(split.clone())), &rows);
 
-    let (revision, time) = (Revision(70), TimeMs(8));
-    split.restore = Some(RestorePoint { revision, time });
+    let loss = Loss::for_test(70, 90);
+    split.restore = Some(loss);
     let rows = [
         (Partner, None, 70, Home, 5),
-        (Partner, None, 71, RestoredHome, 8),
+        (Partner, None, 71, RestoredHome(loss), 70),
     ];
     assert_copies(&site(Some(split)), &rows);
 }
@@ -129,13 +132,7 @@ fn a_copy_from_the_lost_time_of_any_restore_counts() {
             (Region, OURS, 51, first, 50),
             (Region, OURS, 199, second, 120),
             (Region, OLD_HOME, 51, Outdated, 0),
-            (
-                Region,
-                OTHER,
-                10,
-                UnawareHome(Loss::for_test(50, NO_COPY.0)),
-                50,
-            ),
+            (Region, OTHER, 10, Stranger(Loss::for_test(50, 200)), 50),
             (Partner, None, 89, first, 50),
             (Partner, None, 90, Outdated, 0),
             (Again, OURS, 51, Outdated, 0),
@@ -147,11 +144,11 @@ fn a_copy_from_the_lost_time_of_any_restore_counts() {
     assert_copies(&restored_twice(Some(split.clone())).0, &rows);
 
     // Both restores were in this split, and the second has moved its base.
-    (split.restored_after, split.restore) =
-        (Some(Revision(50)), Some(Loss::for_test(120, 200).after));
+    let last = Loss::for_test(120, 200);
+    (split.restored_after, split.restore) = (Some(Revision(50)), Some(last));
     let rows = [
         (Region, OURS, 51, first, 50),
-        (Region, OURS, 121, RestoredHome, 120),
+        (Region, OURS, 121, RestoredHome(last), 120),
         (Partner, None, 90, Home, 5),
         (Region, OTHER, 10, Home, 5),
     ];
@@ -163,12 +160,36 @@ fn a_copy_from_the_lost_time_of_any_restore_counts() {
         .keyrings
         .values_mut()
         .for_each(|known| *known = NO_COPY);
-    let foreign = UnawareHome(Loss::for_test(50, NO_COPY.0));
+    let foreign = Stranger(Loss::for_test(50, 200));
     let rows = [
         (Region, OURS, 51, first, 50),
         (Region, OTHER, 10, foreign, 50),
     ];
     assert_copies(&restored_twice(Some(split)).0, &rows);
+}
+
+#[test]
+fn only_a_cluster_that_has_had_the_rules_of_this_site_can_have_removed_them() {
+    let loss = Loss::for_test(50, 200);
+    // The other site of the copy's home, whether this site has the rules of its old home, and the base.
+    for (row, (other, shares_rules, expected)) in [
+        (OURS, false, UnawareHome(loss)),
+        (OLD_HOME, true, UnawareHome(loss)),
+        (OLD_HOME, false, Stranger(loss)),
+        (None, true, Stranger(loss)),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let (mut home, _) = restored_twice(None);
+        let mut old = home.regions.home().unwrap().clone();
+        old.later.shares_rules = shares_rules;
+        home.regions.put_home(&mut home.shared.rows, Some(old));
+        let mut page = page(Source::Copy(Revision(10)), OTHER);
+        page.copied_from.as_mut().unwrap().other = other;
+        assert!(home.base_for(&page, Region).0 == expected, "row {row}");
+        assert_eq!(home.loss_in(&page, Region), Some(loss));
+    }
 }
 
 #[test]

@@ -198,6 +198,11 @@ fn a_destruction_only_disables_what_an_unaware_home_has_made_after_its_restore()
     let unaware = BaseOf::UnawareHome(Loss::for_test(1, 5));
     for (base, restored_at, expected) in [
         (unaware, 9, KeyState::Disabled),
+        (
+            BaseOf::Stranger(Loss::for_test(1, 5)),
+            9,
+            KeyState::Disabled,
+        ),
         (unaware, 10, KeyState::DestroyScheduled),
         (BaseOf::Home, 9, KeyState::DestroyScheduled),
     ] {
@@ -302,13 +307,18 @@ fn an_unaware_home_removes_only_the_rules_that_it_has_had_at_its_restore() {
     change(&mut home, Change::add_rule(rule(old)));
     home.shared.base.losses.add(&mut home.shared.rows, loss);
     change(&mut home, Change::add_rule(rule(new)));
-    let effects = |loss| {
-        let found = compare(&home, BaseOf::UnawareHome(loss), NOW, &rules(&[]));
+    let effects = |base| {
+        let found = compare(&home, base, NOW, &rules(&[]));
         found.into_iter().map(|it| it.effect).collect::<Vec<_>>()
     };
-    assert_eq!(effects(loss), [Effect::Rule(rule(old).into(), false)]);
-    let of_stranger = Loss::for_test(1, u64::MAX);
-    assert_eq!(effects(of_stranger), [Effect::Listed, Effect::Listed]);
+    assert_eq!(
+        effects(BaseOf::UnawareHome(loss)),
+        [Effect::Rule(rule(old).into(), false)]
+    );
+    assert_eq!(
+        effects(BaseOf::Stranger(loss)),
+        [Effect::Listed, Effect::Listed]
+    );
 }
 
 #[test]
