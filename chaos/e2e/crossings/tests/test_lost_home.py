@@ -167,6 +167,9 @@ class LostRevocations(unittest.TestCase):
         self.home(f"access add '{self.RULE}'")
         self.estate.back_up("home")
 
+    def rules(self) -> set[str]:
+        return {rule["text"] for rule in self.home("access list")["rules"]}
+
     def revoke(self) -> None:
         self.estate.add_region(lease="2s")
         self.home("key disable pay/second")
@@ -268,10 +271,9 @@ class LostRevocations(unittest.TestCase):
         self.estate.stop("heir")
         self.estate.start("home")
         self.estate.restore("home")
-        before = self.home.attempt("access list", check=True).stdout.decode()
+        before = self.rules()
         self.assert_revocations_come_back()
-        self.assertIn("allow app user on pay", before)
-        self.assertIn("allow app user on pay", str(self.home("access list")))
+        self.assertEqual(before - self.rules(), {self.RULE})
 
     @slow
     def test_a_label_that_the_restored_home_has_changed_stays(self):
