@@ -269,6 +269,7 @@ class LostRevocations(unittest.TestCase):
         heir.share("pay", "eu", "2s")
         until(lambda: self.estate.opens("eu"))
         self.estate.stop("heir")
+        until(lambda: not region.leased())
         self.estate.start("home")
         self.estate.restore("home")
         before = self.rules()

@@ -144,6 +144,7 @@ impl<'a> Disaster<'a> {
         for key in [ROTATED, UNSHARED] {
             until_done(world, || encrypt(world, &in_region, REGION, key)).await;
         }
+        self.cut_off(&region, HEIR).await;
         lost_rule::add_another(world, &home).await;
         link_again(world, &region, &home, Some(Decision::HandBack)).await;
         lost_rule::check(world, &home).await
@@ -219,15 +220,16 @@ impl<'a> Disaster<'a> {
         Cluster::of(self.world, site)
     }
 
+    /// Gives a region the spare machine's address for its home, which does not answer there.
+    async fn cut_off(&self, region: &Cluster<'_>, site: usize) {
+        let machines = slice::from_ref(&self.world.spare);
+        follow(self.world, region, &Cluster { site, machines }).await;
+    }
+
     /// A rotated version, an imported one, a key, a rule and a compromise that only home and one region have.
     async fn add_late_keys(&self) {
         let world = self.world;
-        // No node answers there until home is restored.
-        let spare = Cluster {
-            site: HOME,
-            machines: slice::from_ref(&world.spare),
-        };
-        follow(world, &self.cluster(HEIR), &spare).await;
+        self.cut_off(&self.cluster(HEIR), HOME).await;
         let (admin, app) = (world.caller("admin", HOME), world.caller("app", REGION));
         let request = v1::TransitionRequest {
             request_id: admin.request_id().into(),
