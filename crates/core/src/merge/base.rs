@@ -214,9 +214,11 @@ impl Base {
             BaseRow::Rule(rule) => drop(self.rules.insert(rule, row.only_field()?)),
             BaseRow::Recorded(digest) => drop(self.recorded.insert(digest)),
             BaseRow::Losses => self.losses.all = row.only_field()?,
-            BaseRow::RestoredKey(place) => drop(self.losses.keys.insert(place, row.only_field()?)),
+            BaseRow::RestoredKey(place) => {
+                self.losses.keys.insert(place, row.only_field()?);
+            }
             BaseRow::RestoredRule(place) => {
-                drop(self.losses.rules.insert(place, row.only_field()?))
+                self.losses.rules.insert(place, row.only_field()?);
             }
             BaseRow::LostLife(part) => drop(self.lost_lives.insert(part, row.only_field()?)),
         }
