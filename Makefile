@@ -260,6 +260,8 @@ test-simulation: tested-programs
 	@$(STEP) tombstone-seed $(PROGRAMS)/simulate --profile everything --seed 103001005 --minutes 3
 	@# A restored home repeats the numbers of a compromised and a destroyed version.
 	@$(STEP) repeated-number-seed $(PROGRAMS)/simulate --profile regions --seed 20 --minutes 0.6
+	@# A restored home gets its copy from the region of a lost heir.
+	@$(STEP) lost-heir-seed $(PROGRAMS)/simulate --profile regions --seed 13 --minutes 0.6
 	@$(STEP) partitions $(PROGRAMS)/simulate --profile partitions --seeds $(if $(IS_SLOW_TOO),100,8) --from 1 --minutes 1.5
 ifdef IS_SLOW_TOO
 	@$(STEP) seeds $(PROGRAMS)/simulate --seeds 60 --from 1 --minutes 3
