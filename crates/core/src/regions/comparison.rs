@@ -2,7 +2,7 @@
 
 use super::claim::{Claim, SignedClaim};
 use super::encoded::encoded;
-use super::home::CopiedFrom;
+use super::messages::EarlierHomes;
 use crate::codec::{self, Later};
 use crate::ids::{ClusterId, DataKeyId, Fingerprint, KeyId, Revision, TimeMs, VersionNumber};
 use crate::merge::{Basis, DataKeyFacts, KeyBase, KeyFacts, RuleBase};
@@ -18,7 +18,10 @@ pub struct StatesPage {
     /// For the rules on `*` and for deletions: the keyring whose copy is the newest.
     pub keyring: KeyringName,
     pub(crate) source: Source,
-    pub(crate) copied_from: Option<CopiedFrom>,
+    /// The cluster in whose revisions a copy counts, if the site knows it.
+    pub(crate) copied_from: Option<ClusterId>,
+    /// For the rules on `*` and for deletions: those of all keyrings.
+    pub(crate) earlier_homes: EarlierHomes,
     pub(crate) states: States,
     /// Only in the first page of a fenced site: keyrings that it has shared, and that the other site has not taken over.
     pub(crate) never_received: BTreeSet<KeyringName>,

@@ -3,13 +3,14 @@
 use super::claim::SignedClaim;
 use super::credential_keys::CredentialKeys;
 use super::link::ShareTerms;
-use super::messages::{OtherSite, Position, Request, RequestFields};
+use super::messages::{EarlierHomes, OtherSite, Position, Request, RequestFields};
 use super::offer::Contact;
 use super::pair::Partner;
 use super::votes::Votes;
 use crate::codec::{self, Later};
 use crate::custody::Signatures;
 use crate::ids::{ClusterId, Fingerprint, Revision};
+use crate::limits::REGIONS_MAX;
 use crate::names::{KeyringName, RegionName};
 use conclave_types::Trust;
 use serde::{Deserialize, Serialize};
@@ -90,23 +91,16 @@ pub struct MergeFields {
     /// The other site of a pair that new secrets have ended. The takeovers of both sites still count, in the order of their epochs.
     pub(crate) former: Option<Box<Partner>>,
     /// For the keyrings of an earlier link: see [`Home::copied_from`].
-    pub(crate) kept_from: Option<CopiedFrom>,
+    pub(crate) kept_from: Option<ClusterId>,
     /// This standby was restored, and has not merged since. It may have been home in the lost time.
     pub(crate) is_restored: bool,
     /// The keyrings whose keys home is replacing, each with the entry at which home had all its material.
     pub(crate) outdated: BTreeMap<KeyringName, Revision>,
     /// The keyrings in which home has ended versions that data keys here still needed.
     pub(crate) passes: BTreeMap<KeyringName, Pass>,
+    /// Of the copies, and of the keyrings that have become this site's own.
+    pub(crate) earlier_homes: BTreeMap<KeyringName, EarlierHomes>,
     later: Later<()>,
-}
-
-/// The home from which a copy has come.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct CopiedFrom {
-    /// The copy counts in its revisions.
-    pub(crate) cluster: ClusterId,
-    /// Its [`OtherSite`], whose rules it has.
-    pub(crate) other: Option<ClusterId>,
 }
 
 /// A key comes before its data keys. So a site spares a version that home has ended while it wraps data keys here, and then reads home's
@@ -176,15 +170,33 @@ impl Home {
         self.keyrings.values().any(|it| it.share == Revision(0))
     }
 
-    /// `None` if this site has kept its copies since before level 5, or in a pair.
-    pub(crate) fn copied_from(&self) -> Option<CopiedFrom> {
+    /// The cluster in whose revisions the copies count. `None` if this site has kept them since before level 5, or in a pair.
+    pub(crate) fn copied_from(&self) -> Option<ClusterId> {
         if self.keeps_keys_of_another() {
             self.merging().kept_from
         } else {
-            Some(CopiedFrom {
-                cluster: self.cluster,
-                other: self.other.as_ref().map(|site| site.cluster),
-            })
+            Some(self.cluster)
+        }
+    }
+
+    /// Call this before the copies get another home, and only from the fifth level.
+    pub(crate) fn note_earlier_home(&mut self) {
+        let Some(cluster) = self.copied_from() else {
+            return;
+        };
+        for (keyring, position) in self.keyrings.iter().filter(|(_, it)| it.is_complete()) {
+            let homes = self.later.later.earlier_homes.entry(keyring.clone());
+            homes.or_default().insert(cluster, position.whole);
+        }
+    }
+
+    pub(crate) fn receive_earlier_homes(&mut self, all: &BTreeMap<KeyringName, EarlierHomes>) {
+        for (keyring, homes) in all.iter().filter(|(it, _)| self.keyrings.contains_key(*it)) {
+            let homes = homes.clone().into_iter().take(REGIONS_MAX).collect();
+            self.later
+                .later
+                .earlier_homes
+                .insert(keyring.clone(), homes);
         }
     }
 
@@ -219,6 +231,7 @@ impl Home {
         self.later.first_shares.remove(keyring);
         self.merging_mut().outdated.remove(keyring);
         self.merging_mut().passes.remove(keyring);
+        self.merging_mut().earlier_homes.remove(keyring);
         self.keyrings.remove(keyring).is_some()
     }
 
@@ -297,6 +310,7 @@ impl Home {
         self.later.home_since = now;
         *self.merging_mut() = MergeFields {
             former: self.merging_mut().former.take(),
+            earlier_homes: std::mem::take(&mut self.merging_mut().earlier_homes),
             ..MergeFields::default()
         };
         std::mem::take(&mut self.keyrings).into_keys().collect()

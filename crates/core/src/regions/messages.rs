@@ -116,6 +116,9 @@ pub struct Reply {
 /// Each with the entry that shared the keyring.
 pub type Grants = BTreeMap<KeyringName, (Revision, Grant)>;
 
+/// The clusters that have been home of a keyring, each with its revision up to which the keyring has its changes.
+pub(crate) type EarlierHomes = BTreeMap<ClusterId, Revision>;
+
 /// One change of a region's copy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Update {
@@ -156,6 +159,8 @@ pub enum Update {
     Moved(Moved),
     /// For the standby, before [`Self::StepUp`].
     Inherit(Inheritance),
+    /// After [`Self::Shares`], for those that have had another home.
+    EarlierHomes(BTreeMap<KeyringName, EarlierHomes>),
 }
 
 /// A cluster whose callers count as home's: the other site of home's pair, or the home from which it has taken over.
@@ -253,7 +258,7 @@ impl Update {
     pub(super) fn since(&self) -> Level {
         match self {
             Self::CredentialKeys(_) => Feature::ServiceKeyRotation.level(),
-            Self::Inherit(_) => Feature::Merges.level(),
+            Self::Inherit(_) | Self::EarlierHomes(_) => Feature::Merges.level(),
             Self::StepUp(handover) => {
                 let levels = handover.hsm_cards.values().map(HsmCard::since);
                 levels.fold(Feature::Pairs.level(), Level::max)

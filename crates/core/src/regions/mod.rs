@@ -47,13 +47,13 @@ pub use decision::{Decision, authority_digests};
 pub use fence::Fence;
 pub use forwarded::{ForwardedCall, Topic};
 pub(crate) use hand_back::kept_items;
-pub(crate) use home::CopiedFrom;
 pub(crate) use home::Pass;
 pub use home::{Decisions, Home, MergeFields};
 pub use inheritance::Inheritance;
 pub use lease::{Grant, Lease, Leases, Timer};
 pub use link::{Link, LinkState, Share, ShareFields, ShareState, ShareTerms};
 pub(crate) use links::unbound;
+pub(crate) use messages::EarlierHomes;
 pub use messages::{
     Grants, HandBack, Moved, OtherSite, Position, PossessionProof, Reply, Request, RequestFields,
     Update,

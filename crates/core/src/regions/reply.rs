@@ -70,6 +70,12 @@ impl Regions {
         })
     }
 
+    fn earlier_homes(&self, link: &Link, level: Level) -> Option<Update> {
+        let mut all = self.home.as_ref()?.merging().earlier_homes.clone();
+        all.retain(|keyring, _| link.shares.get(keyring).is_some_and(Share::is_open));
+        (level.has(Feature::Merges) && !all.is_empty()).then_some(Update::EarlierHomes(all))
+    }
+
     /// The rules on `*`. Without an audience, an issuer's tokens are for the cluster that has the rule, or for either site of its pair.
     fn rules_above(
         &self,
@@ -130,6 +136,7 @@ impl Regions {
                     .collect(),
                 quota_percent: link.quota_percent,
             });
+            reply.updates.extend(self.earlier_homes(link, level));
         }
         let accepted =
             |(keyring, share)| Some((keyring, share, position_of(request, keyring, share)?));

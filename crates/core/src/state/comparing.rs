@@ -11,7 +11,7 @@ use crate::limits::STATES_PAGE_BYTES;
 use crate::merge::{Basis, RuleBase};
 use crate::names::{KeyName, KeyringName};
 use crate::regions::{
-    Fence, Home, KeyStates, Role, RuleRange, Source, States, StatesCursor, StatesPage,
+    EarlierHomes, Fence, Home, KeyStates, Role, RuleRange, Source, States, StatesCursor, StatesPage,
 };
 use crate::rules::{EVERY, Identity, Rule, Scope};
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,6 +60,7 @@ impl State {
                 )
             }
         };
+        let earlier_homes = self.earlier_homes(keyring.as_ref());
         let keyring = Some(keyring.unwrap_or(newest)).filter(|it| keyrings.contains(it))?;
         let other = self.regions.fence().map(Fence::cluster);
         let links = self.regions.links().values();
@@ -68,6 +69,7 @@ impl State {
         let shared = links.flat_map(|it| it.open_shares().map(|(keyring, _)| keyring));
         let page = StatesPage {
             copied_from: self.regions.home().and_then(Home::copied_from),
+            earlier_homes,
             never_received: shared
                 .filter(|it| !keyrings.contains(*it))
                 .cloned()
@@ -91,6 +93,18 @@ impl State {
                 "{name} version {number}: home has other material under this number. It does not come back, so this site keeps its copy"
             ))
         })
+    }
+
+    /// Of one keyring, or the latest of all.
+    pub(super) fn earlier_homes(&self, keyring: Option<&KeyringName>) -> EarlierHomes {
+        let all = (self.regions.home().into_iter()).flat_map(|home| &home.merging().earlier_homes);
+        let chosen = all.filter(|(name, _)| keyring.is_none_or(|keyring| keyring == *name));
+        let mut latest = EarlierHomes::new();
+        for (cluster, whole) in chosen.flat_map(|(_, homes)| homes) {
+            let known = latest.entry(*cluster).or_default();
+            *known = (*known).max(*whole);
+        }
+        latest
     }
 
     fn source_of(&self, keyring: &KeyringName) -> Source {

@@ -89,6 +89,7 @@ impl State {
                 (home.keyrings, home.rules_changed) = (old.keyrings.clone(), entry.revision);
                 home.merging_mut().kept_from =
                     old.copied_from().filter(|_| self.has(Feature::Merges));
+                (home.merging_mut().earlier_homes).clone_from(&old.merging().earlier_homes);
                 home.keep_keyrings();
                 self.logins.end_logins_of_home(&mut self.shared);
                 self.put_proposal(None);
@@ -219,6 +220,7 @@ impl State {
             Update::OtherSite(other) if other.as_ref().is_none_or(|it| it.is_bounded()) => {
                 home.other = other.clone().map(Into::into);
             }
+            Update::EarlierHomes(all) => home.receive_earlier_homes(all),
             Update::Paired(id) => self.become_standby(entry, home, *id),
             Update::StepUp(handover) => self.step_up(entry, home, handover),
             Update::Moved(moved) => self.follow_new_home(home, moved)?,

@@ -189,6 +189,9 @@ impl State {
         } else {
             crate::Revision(0)
         };
+        if self.has(Feature::Merges) {
+            home.note_earlier_home();
+        }
         let keyrings = home.become_home(now);
         for keyring in &keyrings {
             self.take_keyring(entry, keyring, BlockOwner::Region);

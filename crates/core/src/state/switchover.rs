@@ -145,12 +145,18 @@ impl State {
         self.change_owner(entry, home.keyrings.keys(), Op::StepUp, &words);
         (self.regions).inherit(&mut self.shared, entry, partner, handover);
         (self.custodians).inherit_hsm_cards(&mut self.shared, &handover.hsm_cards);
+        if self.has(Feature::Merges) {
+            home.note_earlier_home();
+        }
         home.become_home(entry.revision);
     }
 
     /// In a region whose link has a new home. The revisions of the copy mean nothing there.
     pub(super) fn follow_new_home(&self, home: &mut Home, moved: &Moved) -> Result<(), Refusal> {
         let copied_from = home.copied_from().filter(|_| self.has(Feature::Merges));
+        if copied_from.is_some_and(|cluster| cluster != moved.home) {
+            home.note_earlier_home();
+        }
         if !home.turn_to(moved.home) {
             return Err(
                 RegionRefusal::Misfit("a home that it has not announced".to_owned()).into(),

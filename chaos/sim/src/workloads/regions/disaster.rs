@@ -123,7 +123,10 @@ impl<'a> Disaster<'a> {
         match self.ending {
             Ending::HomeRepeatsNumber => self.repeat_number().await,
             Ending::HeirLost => self.lose_heir().await,
-            _ => self.restore_linked_site(destroyed).await,
+            Ending::HomeLost
+            | Ending::HomeLinkedAgain
+            | Ending::RegionLinkedAgain(_)
+            | Ending::RestoredRegionTakesOver => self.restore_linked_site(destroyed).await,
         }
     }
 

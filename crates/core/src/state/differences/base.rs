@@ -4,9 +4,8 @@ use super::Returning;
 use crate::ids::{ClusterId, Revision, TimeMs};
 use crate::limits::INDEX_GAP;
 use crate::merge::{Basis, Loss, Split};
-use crate::names::KeyringName;
 use crate::places::{Place, PlaceKind};
-use crate::regions::{CopiedFrom, Source, StatesPage};
+use crate::regions::{Source, StatesPage};
 use crate::state::State;
 use crate::state::splits::NO_COPY;
 
@@ -18,7 +17,7 @@ pub(super) enum BaseOf {
     RestoredHome(Loss),
     /// The copy has what this restore of home has lost, and no split has the base of that time. It is the restored state.
     UnawareHome(Loss),
-    /// Like [`Self::UnawareHome`], but nothing shows that the copy's home has ever had this site's rules. So they have no base.
+    /// Like [`Self::UnawareHome`], but nothing shows that the keyring has ever been this site's. So its rules have no base.
     Stranger(Loss),
     ReturningSite,
     /// The site is restored to a state before home's base. Its own base counts, except for what it has replayed: that may never
@@ -30,15 +29,6 @@ pub(super) enum BaseOf {
 }
 
 impl BaseOf {
-    /// The restore whose keys are the base.
-    pub(super) fn restore(self) -> Option<Loss> {
-        let (Self::RestoredHome(loss) | Self::UnawareHome(loss) | Self::Stranger(loss)) = self
-        else {
-            return None;
-        };
-        Some(loss)
-    }
-
     pub(super) fn for_item(self, is_replayed: bool) -> Self {
         if self == Self::RestoredSite && is_replayed {
             Self::Home
@@ -67,29 +57,25 @@ impl State {
         let known = split
             .and_then(|split| split.keyrings.get(&page.keyring))
             .copied();
-        // The other site of a pair can only have a copy of this site's own keys.
-        let origin = if is_of_pair {
-            let other = None;
-            self.cluster.map(|cluster| CopiedFrom { cluster, other })
-        } else {
-            page.copied_from
-        };
-        let from = origin.map(|origin| origin.cluster);
         let base = match page.source {
             // A first copy that is not complete lacks rules that nobody has removed.
             Source::Copy(Revision(0)) => BaseOf::Outdated,
             Source::Copy(whole) => {
-                let kept = split.and_then(|split| self.base_of_copy((split, known), from, whole));
-                let lost = origin
-                    .and_then(|from| self.base_after_losses(&page.keyring, (from, whole), site));
-                // The merge of this very copy may have begun the split, and a further restore moves the base of a split.
-                let is_sure = |base: &BaseOf| {
-                    split.is_some_and(|split| match split.restore {
-                        Some(_) if from == self.cluster => matches!(base, BaseOf::RestoredHome(_)),
-                        Some(_) | None => known != Some(NO_COPY) || split.is_of_restored_site(),
-                    })
+                let of = |from, whole| self.base_of_copy(page, (split, known), (from, whole), site);
+                let base = if is_of_pair {
+                    // It can only have a copy of this site's own keys.
+                    of(self.cluster, whole)
+                } else {
+                    // A later home has what this site has changed since its takeover.
+                    let restore = split
+                        .and_then(|it| it.restore)
+                        .filter(|_| ours == Basis::Copy);
+                    let at_fork = (self.fork(page)).and_then(|fork| {
+                        of(self.cluster, fork).or(restore.map(BaseOf::RestoredHome))
+                    });
+                    at_fork.or_else(|| of(page.copied_from, whole))
                 };
-                (kept.filter(is_sure).or(lost).or(kept)).unwrap_or(BaseOf::Outdated)
+                base.unwrap_or(BaseOf::Outdated)
             }
             Source::Home(theirs, _) if is_of_pair && theirs >= ours.max(Basis::Backup) => {
                 BaseOf::ReturningSite
@@ -104,30 +90,72 @@ impl State {
         // A site that has taken its keyrings back does not know when the other one took them.
         let has_taken_back =
             ours != Basis::Copy && matches!(base, BaseOf::ReturningSite | BaseOf::Nobody);
-        let began = split.filter(|_| !has_taken_back).map(|split| split.at);
-        let since = base.restore().map(|loss| loss.time).or(began);
-        (base, since.unwrap_or_default())
+        let since = match base {
+            BaseOf::RestoredHome(loss) | BaseOf::UnawareHome(loss) | BaseOf::Stranger(loss) => {
+                loss.time
+            }
+            BaseOf::Home
+            | BaseOf::ReturningSite
+            | BaseOf::RestoredSite
+            | BaseOf::Nobody
+            | BaseOf::Outdated => split
+                .filter(|_| !has_taken_back)
+                .map_or_default(|split| split.at),
+        };
+        (base, since)
+    }
+
+    /// The revision of this site from which another home has gone on. `None` also if this site has copied that home's state since.
+    fn fork(&self, page: &StatesPage) -> Option<Revision> {
+        let cluster = self.cluster.filter(|it| Some(*it) != page.copied_from)?;
+        let theirs = page.earlier_homes.get(&cluster)?;
+        (Some(theirs) > self.earlier_homes(None).get(&cluster)).then_some(*theirs)
+    }
+
+    /// For a copy with the changes of the cluster `from`, up to its revision `whole`. `None` if this site has all of these.
+    fn base_of_copy(
+        &self,
+        page: &StatesPage,
+        (split, known): (Option<&Split>, Option<Revision>),
+        (from, whole): (Option<ClusterId>, Revision),
+        site: Returning,
+    ) -> Option<BaseOf> {
+        let kept = split.and_then(|split| self.base_in_split((split, known), from, whole));
+        let lost = from.and_then(|from| self.base_after_losses(page, (from, whole), site));
+        // The merge of this very copy may have begun the split, and a further restore moves the base of a split.
+        let is_sure = |base: &BaseOf| {
+            split.is_some_and(|split| match split.restore {
+                Some(_) if from == self.cluster => matches!(base, BaseOf::RestoredHome(_)),
+                Some(_) | None => known != Some(NO_COPY) || split.is_of_restored_site(),
+            })
+        };
+        kept.filter(is_sure).or(lost).or(kept)
     }
 
     /// `None` unless the copy may have changes that a restore of this site has lost.
     fn base_after_losses(
         &self,
-        keyring: &KeyringName,
-        (from, whole): (CopiedFrom, Revision),
+        page: &StatesPage,
+        (from, whole): (ClusterId, Revision),
         site: Returning,
     ) -> Option<BaseOf> {
         let losses = self.shared.base.losses.all();
         let first = *losses.first().filter(|_| site != Returning::Again)?;
-        if Some(from.cluster) != self.cluster {
-            // That cluster may have taken over in any lost time. The last restored state may take away too much, but never too little.
-            let resumed = losses.last()?.resumed;
-            return self.base_of_heir(from, Loss { resumed, ..first });
+        if Some(from) != self.cluster {
+            let is_known = self.regions.home().is_some_and(|home| home.cluster == from);
+            // No lost range has the fork, or nobody knows the fork. Then the latest base misses the fewest revocations.
+            let resumed = losses.last().filter(|_| !is_known)?.resumed;
+            let loss = Loss { resumed, ..first };
+            return Some(match self.fork(page) {
+                Some(_) => BaseOf::UnawareHome(loss),
+                None => BaseOf::Stranger(loss),
+            });
         }
         let loss = *losses.iter().rfind(|loss| loss.after < whole)?;
         // Two restores of one backup resume with the same revision. So a later copy may be from the other one, unless this site knows
         // the share.
         let is_its_share = |place: &Place| {
-            matches!(&place.kind, PlaceKind::FormerRegion(shared) if shared == keyring)
+            matches!(&place.kind, PlaceKind::FormerRegion(shared) if *shared == page.keyring)
                 && place.since <= whole
                 && place.until > loss.time
         };
@@ -136,24 +164,9 @@ impl State {
         is_lost.then_some(BaseOf::UnawareHome(loss))
     }
 
-    /// For a copy from another cluster. `None` if that has been this site's home.
-    fn base_of_heir(&self, from: CopiedFrom, loss: Loss) -> Option<BaseOf> {
-        let home = self.regions.home();
-        let partner = home.filter(|home| home.later.shares_rules);
-        let has_our_rules =
-            |site| [self.cluster, partner.map(|it| it.cluster)].contains(&Some(site));
-        if home.is_some_and(|home| home.cluster == from.cluster) {
-            None
-        } else if from.other.is_some_and(has_our_rules) {
-            Some(BaseOf::UnawareHome(loss))
-        } else {
-            Some(BaseOf::Stranger(loss))
-        }
-    }
-
     /// `None` if the copy is surely older than the split. `whole` is a revision of the cluster `from`, and `known` that of the copy with
     /// which this site has taken over. Revisions of two clusters, or of two incarnations, say nothing about each other.
-    fn base_of_copy(
+    fn base_in_split(
         &self,
         (split, known): (&Split, Option<Revision>),
         from: Option<ClusterId>,

@@ -37,6 +37,7 @@ impl Comparison<'_> {
             .rules_on(EVERY)
             .any(|it| is_in_charge(it) && stays(it));
         let in_both = issuers_in_both(access.rules_on(scope), range);
+        let may_change = !(range.is_of_all && matches!(self.base, BaseOf::Stranger(_)));
         let difference = |rule: &Rule| {
             let (base, here, there) = holders(rule);
             let is_edit = (base, here, there) == (Some(false), true, false)
@@ -47,7 +48,8 @@ impl Comparison<'_> {
                 return None;
             }
             let is_last = is_in_charge(rule) && !has_administrator;
-            let merged = (here && is_last) || (merge_rule(rule, base, here, there) && !is_edit);
+            let is_kept = (here && is_last) || (merge_rule(rule, base, here, there) && !is_edit);
+            let merged = if may_change { is_kept } else { here };
             if merged && !here && self.names_alias(rule) {
                 return self.rule_on_alias(rule, range);
             }

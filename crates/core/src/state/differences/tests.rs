@@ -12,7 +12,7 @@ use crate::limits::INDEX_GAP;
 use crate::merge::{Basis, Loss, Split};
 use crate::names::KeyringName;
 use crate::places::{Place, PlaceKind};
-use crate::regions::{self, CopiedFrom, Source, States, StatesPage};
+use crate::regions::{self, EarlierHomes, Source, States, StatesPage};
 use crate::state::State;
 use crate::state::splits::NO_COPY;
 use std::collections::BTreeSet;
@@ -36,10 +36,8 @@ fn page(source: Source, from: Option<ClusterId>) -> StatesPage {
     StatesPage {
         keyring: KeyringName::new("a").unwrap(),
         source,
-        copied_from: from.map(|cluster| CopiedFrom {
-            cluster,
-            other: None,
-        }),
+        copied_from: from,
+        earlier_homes: EarlierHomes::new(),
         states: States::Keys(Vec::new(), Vec::new()),
         never_received: BTreeSet::new(),
         later: Later(()),
@@ -168,28 +166,39 @@ fn a_copy_from_the_lost_time_of_any_restore_counts() {
     assert_copies(&restored_twice(Some(split)).0, &rows);
 }
 
+/// The base for a copy of the cluster `from`, which has gone on from this revision of ours.
+fn base_of_fork(home: &State, from: Option<ClusterId>, fork: u64) -> BaseOf {
+    let mut page = page(Source::Copy(Revision(1000)), from);
+    page.earlier_homes.insert(OURS.unwrap(), Revision(fork));
+    home.base_for(&page, Region).0
+}
+
 #[test]
-fn only_a_cluster_that_has_had_the_rules_of_this_site_can_have_removed_them() {
-    let loss = Loss::for_test(50, 200);
-    // The other site of the copy's home, whether this site has the rules of its old home, and the base.
-    for (row, (other, shares_rules, expected)) in [
-        (OURS, false, UnawareHome(loss)),
-        (OLD_HOME, true, UnawareHome(loss)),
-        (OLD_HOME, false, Stranger(loss)),
-        (None, true, Stranger(loss)),
-    ]
-    .into_iter()
-    .enumerate()
-    {
-        let (mut home, _) = restored_twice(None);
-        let mut old = home.regions.home().unwrap().clone();
-        old.later.shares_rules = shares_rules;
-        home.regions.put_home(&mut home.shared.rows, Some(old));
-        let mut page = page(Source::Copy(Revision(10)), OTHER);
-        page.copied_from.as_mut().unwrap().other = other;
-        assert!(home.base_for(&page, Region).0 == expected, "row {row}");
-        assert_eq!(home.loss_in(&page, Region), Some(loss));
+fn the_copy_of_a_later_home_has_the_base_of_the_time_at_which_that_took_over() {
+    let (home, [first, second]) = restored_twice(None);
+    assert!(base_of_fork(&home, OTHER, 51) == first);
+    assert!(base_of_fork(&home, OTHER, 121) == second);
+    assert!(base_of_fork(&home, OTHER, 50) == UnawareHome(Loss::for_test(50, 200)));
+
+    // This site has taken over, and is restored into that split. In the lost time, it has given the keyring back.
+    let (mut split, loss) = (Split::for_test(Basis::Copy), Loss::for_test(70, 90));
+    (split.restored_after, split.restore) = (Some(loss.after), Some(loss));
+    for fork in [70, 71] {
+        assert!(base_of_fork(&site(Some(split.clone())), OLD_HOME, fork) == RestoredHome(loss));
     }
+    split.basis = Basis::Backup;
+    assert!(base_of_fork(&site(Some(split)), OTHER, 70) == Home);
+}
+
+#[test]
+fn a_fork_does_not_count_if_this_site_has_copied_the_later_home_since() {
+    let (mut home, [first, _]) = restored_twice(Some(Split::for_test(Basis::Copy)));
+    let mut old = home.regions.home().unwrap().clone();
+    let homes = [(OURS.unwrap(), Revision(60))].into();
+    (old.merging_mut().earlier_homes).insert(KeyringName::new("a").unwrap(), homes);
+    home.regions.put_home(&mut home.shared.rows, Some(old));
+    assert!(base_of_fork(&home, OLD_HOME, 60) == Home);
+    assert!(base_of_fork(&home, OLD_HOME, 61) == first);
 }
 
 #[test]

@@ -322,6 +322,29 @@ fn an_unaware_home_removes_only_the_rules_that_it_has_had_at_its_restore() {
 }
 
 #[test]
+fn a_strangers_denial_comes_only_for_its_keyring() {
+    let (home, loss) = (home(), Loss::for_test(1, 5));
+    for (scope, base, is_taken) in [
+        ("a", BaseOf::Stranger(loss), true),
+        ("*", BaseOf::Stranger(loss), false),
+        ("*", BaseOf::UnawareHome(loss), true),
+    ] {
+        let denial = format!("deny ann encrypt on {scope}");
+        let mut states = rules(&[(&denial, true)]);
+        if let States::Rules(range) = &mut states {
+            range.is_of_all = scope == "*";
+        }
+        let found = compare(&home, base, NOW, &states);
+        let taken = Effect::Rule(rule(&denial).into(), true);
+        assert_eq!(
+            found.iter().any(|it| it.effect == taken),
+            is_taken,
+            "{scope}"
+        );
+    }
+}
+
+#[test]
 fn a_right_on_a_key_is_an_edit_unless_home_has_surely_made_the_key_in_the_split() {
     let mut home = home();
     let (old, new) = ("allow ann user on a", "allow ann decrypt on a/k");
