@@ -255,26 +255,83 @@ class LostRevocations(unittest.TestCase):
         self.assert_is_disabled_again()
         self.assertIn(rule, str(self.home("access list")))
 
-    @slow
-    def test_a_copy_from_a_region_that_has_taken_over_since(self):
-        for name in "heir", "eu":
-            self.estate.add_region(lease="2s", name=name)
-        heir, region = self.estate["heir"], self.estate["eu"]
+    def take_over(self) -> Site:
+        self.estate.add_region(lease="2s", name="heir")
         self.estate.stop("home")
+        heir = self.estate["heir"]
+        until(lambda: not heir.leased())
         heir.vote("region take-over")
-        heir("key disable pay/second")
-        heir(f"access remove '{self.RULE}'")
+        return heir
+
+    def leave_copy(self, name: str, *keyrings: str) -> None:
+        """This site gives the region a copy, and is lost."""
+        site, region = self.estate[name], self.estate["eu"]
+        site.link("eu", region)
+        for keyring in keyrings:
+            site.share(keyring, "eu", "2s")
+        until(lambda: region.leased() == set(keyrings))
+        self.estate.stop(name)
         until(lambda: not region.leased())
-        heir.link("eu", region)
-        heir.share("pay", "eu", "2s")
-        until(lambda: self.estate.opens("eu"))
-        self.estate.stop("heir")
-        until(lambda: not region.leased())
+
+    def restore(self) -> None:
         self.estate.start("home")
         self.estate.restore("home")
+
+    @slow
+    def test_a_copy_from_a_region_that_has_taken_over_since(self):
+        heir = self.take_over()
+        heir("key disable pay/second")
+        heir(f"access remove '{self.RULE}'")
+        self.leave_copy("heir", "pay")
+        self.restore()
+        self.home("key destroy pay/first --force")
+        self.home("access add 'allow between decrypt on pay'")
+        self.estate.back_up("home")
+        self.estate.restore("home")
         before = self.rules()
-        self.assert_revocations_come_back()
-        self.assertEqual(before - self.rules(), {self.RULE})
+        self.home.link("eu", self.estate["eu"])
+        until(lambda: self.home("key get pay/second")["state"] == "DISABLED")
+        self.assertEqual(self.rules(), before - {self.RULE})
+        self.assertEqual(self.home("key get pay/first")["state"], "DESTROY_SCHEDULED")
+
+    @slow
+    def test_a_keyring_that_was_never_shared_brings_only_its_own_denials(self):
+        self.home("access add 'allow clerk user on hr'")
+        self.estate.back_up("home")
+        heir = self.take_over()
+        heir("key create hr/first")
+        for denial in "deny temp decrypt on hr", "deny * encrypt on *":
+            heir(f"access add '{denial}'")
+        self.leave_copy("heir", "hr")
+        self.restore()
+        before, region = self.rules(), self.estate["eu"]
+        self.home.link("eu", region)
+        until(lambda: "hand-back" in region.status()["problem"])
+        hand_back(region, self.home)
+        self.assertEqual(self.rules(), before | {"deny temp decrypt on hr"})
+
+    @slow
+    def test_an_heir_that_is_restored_into_its_takeover_loses_the_rights_that_a_later_home_has_taken_away(self):
+        self.estate.add_standby()
+        twin, rule = self.estate["twin"], "allow late decrypt on pay"
+        self.estate.stop("home")
+        twin.vote("region take-over")
+        twin(f"access add '{rule}'")
+        self.estate.back_up("twin")
+        self.estate.start("home")
+        until(lambda: twin.pair_fingerprint() and self.home.pair_fingerprint())
+        for site in self.home, twin:
+            site.vote("region merge")
+        until(lambda: twin.attempt("region switch-over main").returncode == 0)
+        until(lambda: self.home.is_home_of(twin))
+        self.home(f"access remove '{rule}'")
+        self.home("key disable pay/second")
+        self.leave_copy("home", "pay")
+        self.estate.restore("twin")
+        self.assertIn(rule, str(twin("access list")))
+        twin.link("eu", self.estate["eu"])
+        until(lambda: twin("key get pay/second")["state"] == "DISABLED")
+        self.assertNotIn(rule, str(twin("access list")))
 
     @slow
     def test_a_label_that_the_restored_home_has_changed_stays(self):
