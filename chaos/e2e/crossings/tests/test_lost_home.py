@@ -279,6 +279,21 @@ class LostRevocations(unittest.TestCase):
 
     @slow
     def test_a_copy_from_a_region_that_has_taken_over_since(self):
+        self.estate.add_region(lease="2s")
+        heir, region = self.take_over(), self.estate["eu"]
+        heir("key disable pay/second")
+        heir(f"access remove '{self.RULE}'")
+        until(lambda: not region.leased())
+        heir.link("eu", region)
+        heir.share("pay", "eu", "2s")
+        until(lambda: self.estate.opens("eu"))
+        self.estate.stop("heir")
+        until(lambda: not region.leased())
+        self.restore()
+        self.assert_revocations_come_back()
+
+    @slow
+    def test_an_heirs_copy_undoes_nothing_from_between_two_restores(self):
         heir = self.take_over()
         heir("key disable pay/second")
         heir(f"access remove '{self.RULE}'")
