@@ -229,7 +229,8 @@ impl Run {
 
     fn set_clocks(&self, at: Duration) {
         let is_founded = self.shared.is_founded.load(Ordering::Relaxed);
-        let may_leap = is_founded && at < self.plan.healing_from();
+        let may_leap =
+            is_founded && at < self.plan.healing_from() && !self.shared.wires.is_any_late(at);
         let leaps = &self.shared.fast_forward;
         let is_known = || {
             // Clocks are wrong by much less than a leap.

@@ -2,7 +2,8 @@
 //! destructions are due. Otherwise the run would have to simulate an hour or a day.
 //!
 //! No client waits for an answer until all nodes know the new time. The cluster forgets a request id after ten minutes,
-//! as documented. A call that is repeated after that, because its answer was lost, would take effect twice.
+//! as documented. A call that is repeated after that, because its answer was lost, would take effect twice. For the same reason,
+//! a leap waits for late connections.
 
 use crate::plan::Leap;
 use conclave_core::TimeMs;

@@ -40,6 +40,7 @@ struct Inner {
     bytes: u64,
     /// How many bytes a second each connection carries; `None`: no limit.
     rate: Option<u64>,
+    last_late_end: Duration,
     /// The host to which nobody can open a connection.
     walled: Option<String>,
     /// Nodes, each with a host that it cannot call.
@@ -123,13 +124,19 @@ impl Wires {
 
     /// Holds back what a node sends on the connections that it has opened, and returns their number. New connections overtake them.
     pub(crate) fn delay(&self, node: NodeId, until: Duration) -> usize {
-        let inner = self.0.lock();
+        let mut inner = self.0.lock();
+        inner.last_late_end = inner.last_late_end.max(until + LINGER);
         let lines = inner
             .open
             .values()
             .filter(|it| it.caller.get() == Some(&node));
         let late = lines.filter(|it| it.late_until.set(until).is_ok());
         late.inspect(|it| it.reader.wake()).count()
+    }
+
+    /// Whether a late connection may still deliver a request.
+    pub(crate) fn is_any_late(&self, at: Duration) -> bool {
+        at < self.0.lock().last_late_end
     }
 
     pub(crate) fn certify(&self, host: String, cluster: ClusterId) {
