@@ -264,6 +264,8 @@ test-simulation: tested-programs
 	@$(STEP) lost-heir-seed $(PROGRAMS)/simulate --profile regions --seed 13 --minutes 0.6
 	@$(STEP) partitions $(PROGRAMS)/simulate --profile partitions --seeds $(if $(IS_SLOW_TOO),100,8) --from 1 --minutes 1.5
 ifdef IS_SLOW_TOO
+	@# A restored home brought back a data key that it had registered and deleted in a split.
+	@$(STEP) deleted-data-key-seed $(PROGRAMS)/simulate --profile regions --seed 127002003 --minutes 2
 	@$(STEP) seeds $(PROGRAMS)/simulate --seeds 60 --from 1 --minutes 3
 	@$(STEP) more-seeds $(PROGRAMS)/simulate --seeds 16 --from 100 --minutes 3
 endif

@@ -229,6 +229,8 @@ pub const FEED_ITEMS_MAX: usize = 1_000_000;
 /// A reply takes no further item of a keyring after this much of it, and no further keyring after [`REPLY_BYTES`].
 pub const FEED_PAGE_BYTES: usize = 512 << 10;
 pub const REPLY_BYTES: usize = 4 << 20;
+/// The ids of the last deleted data keys that come with a list of shares.
+pub const LISTED_DELETIONS_MAX: usize = 4_096;
 /// The remembered answers that go to the new home at a switchover. The newest have priority.
 pub const INHERITED_ANSWERS_BYTES_MAX: usize = 1 << 20;
 /// Home's authorities and revocation lists together.

@@ -110,6 +110,12 @@ impl Shared {
         }
     }
 
+    /// For a deletion that this site decides or merges. No recovery that another site remembers undoes one from a split.
+    pub(crate) fn note_deleted(&mut self, id: DataKeyId) {
+        self.spend(id, Spent::Deleted);
+        self.base.note_deleted(&mut self.rows, id);
+    }
+
     pub(crate) fn raise_level(&mut self, to: Level, now: TimeMs) -> Result<(), Refusal> {
         let level = self.level;
         if to != level.next() {

@@ -33,8 +33,11 @@ impl SpentIds {
             .map(|(_, why)| *why)
     }
 
-    /// The deleted ids from this place on, each with its place.
-    pub(crate) fn deleted_from(&self, place: u64) -> impl Iterator<Item = (u64, DataKeyId)> {
+    /// The deleted ids from this place on, each with its place. A recovered data key stays among them.
+    pub(crate) fn deleted_from(
+        &self,
+        place: u64,
+    ) -> impl DoubleEndedIterator<Item = (u64, DataKeyId)> {
         let all = self.in_order.range(place..);
         all.filter_map(|(place, (id, why))| (*why == Spent::Deleted).then_some((*place, *id)))
     }

@@ -24,6 +24,7 @@ use crate::rows::Rows;
 use crate::shared::Shared;
 use conclave_record::details::StateChange;
 use conclave_record::{AuditOperation as Op, AuditRecord};
+use std::collections::BTreeSet;
 
 impl Keys {
     /// Replaces the key with home's. The caller has checked that the keyring is home's. Home's key need not continue an outdated one.
@@ -179,6 +180,13 @@ impl Keys {
             );
         }
         Ok(())
+    }
+
+    /// Remembers what home has deleted. A data key that is still here goes when home's changes reach it.
+    pub(crate) fn receive_deletions(&self, shared: &mut Shared, ids: &BTreeSet<DataKeyId>) {
+        for id in ids.iter().filter(|id| self.data_key(**id).is_none()) {
+            shared.spend(*id, Spent::Deleted);
+        }
     }
 
     /// Makes a keyring of home this cluster's own. Home may have cancelled a destruction unheard, so none is due soon.

@@ -7,7 +7,6 @@ use crate::audit::Note;
 use crate::codec;
 use crate::custody::Backup;
 use crate::entry::Entry;
-use crate::erasure::Spent;
 use crate::ids::{DataKeyId, KeyId, VersionNumber};
 use crate::lifecycle::KeyState;
 use crate::names::KeyName;
@@ -210,7 +209,7 @@ impl Keys {
             return Err(DataKeyRefusal::Active(id).into());
         }
         self.remove_data_key(shared, id);
-        shared.spend(id, Spent::Deleted);
+        shared.note_deleted(id);
         Ok(())
     }
 

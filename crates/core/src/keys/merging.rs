@@ -184,7 +184,7 @@ impl Keys {
             }
             DataKeyStep::Delete => {
                 self.remove_data_key(shared, id)?;
-                shared.spend(id, Spent::Deleted);
+                shared.note_deleted(id);
                 shared.record_by_node(entry, Op::DeleteDataKey, note);
                 return Some(());
             }

@@ -161,6 +161,8 @@ pub enum Update {
     Inherit(Inheritance),
     /// After [`Self::Shares`], for those that have had another home.
     EarlierHomes(BTreeMap<KeyringName, EarlierHomes>),
+    /// After [`Self::Shares`]. A first copy does not show these deletions, and a restored home may need to hear of them.
+    DeletedDataKeys(BTreeSet<DataKeyId>),
 }
 
 /// A cluster whose callers count as home's: the other site of home's pair, or the home from which it has taken over.
@@ -255,10 +257,20 @@ impl Update {
         matches!(self, Self::Key(_) | Self::DataKey(..))
     }
 
+    /// Whether this update comes only once for each list of shares.
+    pub(crate) fn is_of_list(&self) -> bool {
+        matches!(
+            self,
+            Self::Shares { .. } | Self::EarlierHomes(_) | Self::DeletedDataKeys(_)
+        )
+    }
+
     pub(super) fn since(&self) -> Level {
         match self {
             Self::CredentialKeys(_) => Feature::ServiceKeyRotation.level(),
-            Self::Inherit(_) | Self::EarlierHomes(_) => Feature::Merges.level(),
+            Self::Inherit(_) | Self::EarlierHomes(_) | Self::DeletedDataKeys(_) => {
+                Feature::Merges.level()
+            }
             Self::StepUp(handover) => {
                 let levels = handover.hsm_cards.values().map(HsmCard::since);
                 levels.fold(Feature::Pairs.level(), Level::max)

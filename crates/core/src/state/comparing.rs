@@ -48,7 +48,7 @@ impl State {
                 (Some(keyring.clone()), states, Some(next))
             }
             StatesCursor::Deleted(from) => {
-                let mut deleted = self.shared.erasures.spent.deleted_from(*from);
+                let mut deleted = self.deleted_data_keys(*from);
                 let page = deleted
                     .by_ref()
                     .take(const { STATES_PAGE_BYTES / size_of::<DataKeyId>() });
@@ -93,6 +93,15 @@ impl State {
                 "{name} version {number}: home has other material under this number. It does not come back, so this site keeps its copy"
             ))
         })
+    }
+
+    /// From this place in the list of spent ids on, each with its place. Leaves out those that have come back.
+    pub(super) fn deleted_data_keys(
+        &self,
+        from: u64,
+    ) -> impl DoubleEndedIterator<Item = (u64, DataKeyId)> {
+        let deleted = self.shared.erasures.spent.deleted_from(from);
+        deleted.filter(|(_, id)| self.keys.data_key(*id).is_none())
     }
 
     /// Of one keyring, or the latest of all.

@@ -6,7 +6,7 @@ use crate::entry::Entry;
 use crate::erasure::Cause;
 use crate::ids::{ClusterId, Revision};
 use crate::level::Feature;
-use crate::limits::{KEY_SET_BYTES_MAX, SHARES_MAX, TEXT_BYTES_MAX};
+use crate::limits::{KEY_SET_BYTES_MAX, LISTED_DELETIONS_MAX, SHARES_MAX, TEXT_BYTES_MAX};
 use crate::names::KeyringName;
 use crate::refusal::{PairRefusal, Refusal, RegionRefusal};
 use crate::regions::{Decisions, Home, Position, Trust, Update, authorities, authority_digests};
@@ -221,6 +221,9 @@ impl State {
                 home.other = other.clone().map(Into::into);
             }
             Update::EarlierHomes(all) => home.receive_earlier_homes(all),
+            Update::DeletedDataKeys(ids) if ids.len() <= LISTED_DELETIONS_MAX => {
+                self.keys.receive_deletions(&mut self.shared, ids);
+            }
             Update::Paired(id) => self.become_standby(entry, home, *id),
             Update::StepUp(handover) => self.step_up(entry, home, handover),
             Update::Moved(moved) => self.follow_new_home(home, moved)?,
@@ -228,6 +231,7 @@ impl State {
                 self.inherit(inheritance);
             }
             Update::ServiceKey(_)
+            | Update::DeletedDataKeys(_)
             | Update::Inherit(_)
             | Update::OtherSite(_)
             | Update::CredentialKeys(_)

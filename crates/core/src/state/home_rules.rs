@@ -62,11 +62,11 @@ impl State {
             }));
         }
         // A keyring that home has taken away must not outlast the rules that guarded it. And an old key must be
-        // restricted before the rule of a new credential comes.
+        // restricted before the rule of a new credential comes. These updates are small, so one entry takes them all.
         let (first, last): (Vec<_>, _) = reply
             .updates
             .into_iter()
-            .partition(|it| matches!(it, Update::Shares { .. } | Update::CredentialKeys(_)));
+            .partition(|it| it.is_of_list() || matches!(it, Update::CredentialKeys(_)));
         first.into_iter().chain(updates).chain(last).collect()
     }
 

@@ -8,6 +8,7 @@ use crate::erasure::Cause;
 use crate::ids::{DataKeyId, Fingerprint};
 use crate::keys::{DataKey, Holding};
 use crate::level::Feature;
+use crate::limits::LISTED_DELETIONS_MAX;
 use crate::members::Seat;
 use crate::names::{KeyringName, RegionName};
 use crate::outcome::{Outcome, WriteResult};
@@ -16,6 +17,7 @@ use crate::regions::{
     Cursor, Decision, LinkEvent, Proof, RegionStep, Reply, Request, Update, kept_items,
 };
 use crate::rules::{Actor, Permission};
+use std::collections::BTreeSet;
 
 impl State {
     /// At home. Call this only on a state that has the request's entry. Key material is still under this cluster's KEK.
@@ -26,7 +28,13 @@ impl State {
         }
         let cluster = self.cluster.unwrap_or_default();
         let subjects = (cluster, &self.access, &self.logins, &self.keys);
-        Ok(self.regions.reply(subjects, (link, self.level()), request))
+        let mut reply = self.regions.reply(subjects, (link, self.level()), request);
+        if self.has(Feature::Merges) && reply.updates.iter().any(Update::is_of_list) {
+            let newest = self.deleted_data_keys(0).rev().take(LISTED_DELETIONS_MAX);
+            let ids: BTreeSet<_> = newest.map(|(_, id)| id).collect();
+            (reply.updates).extend((!ids.is_empty()).then_some(Update::DeletedDataKeys(ids)));
+        }
+        Ok(reply)
     }
 
     /// In a region: what a request says of the state, and the count of changes of the copy. The node adds the rest.

@@ -20,6 +20,7 @@ impl Comparison<'_> {
             .chain(version.map(|it| it.state));
         let is_deleted = shared.erasures.spent.get(id) == Some(Spent::Deleted);
         let is_current = self.base != BaseOf::Outdated;
+        let is_recovered = theirs.is_recovered && !shared.base.has_deleted(id);
         let (words, effect) = match (keys.data_key(id), states.filter(|it| !it.processes()).min()) {
             _ if key.is_some_and(|it| it.info.name.keyring() != *self.keyring) => {
                 return Vec::new();
@@ -30,7 +31,7 @@ impl Comparison<'_> {
                 };
                 return merge_data_key(&ours.facts(shared, (id, wrapper), self.state.time), theirs);
             }
-            (None, _) if is_deleted && theirs.is_recovered && is_current => (
+            (None, _) if is_deleted && is_recovered && is_current => (
                 "the custodians of the returning site have recovered it. It comes back".to_owned(),
                 Effect::DataKey(id, DataKeyStep::Recover),
             ),

@@ -1,13 +1,14 @@
 //! The lines that the custodians see before a merge.
 
-use super::{EU, MAIN, Sites};
+use super::{EU, MAIN, Sites, receive};
 use crate::incidents::aliases::set;
 use crate::incidents::cluster::{Cluster, DAY, create, destroy, rotate, transition, transition_of};
 use crate::incidents::data_key_lives::{ONE, change, is_recorded, registration};
 use crate::incidents::logins::{BINDING, ISSUER, refresh};
+use crate::incidents::regions::Pair;
 use crate::incidents::rules::{add, remove};
 use conclave_core::Transition::{Deactivate, Disable, MarkCompromised, Suspend};
-use conclave_core::regions::StatesCursor;
+use conclave_core::regions::{StatesCursor, Update};
 use conclave_core::{Change, ExpectedAlias, LifeStep, Pairs};
 
 const ANN: &str = "allow ann user on a";
@@ -281,6 +282,39 @@ fn a_data_key_that_either_site_has_deleted_stays_deleted() {
     split.assert_lines(&["data key …marked it as compromised. Home does the same"]);
     split.returning.make([Change::DeleteDataKey { id: ONE }]);
     split.assert_lines(&["data key …has deleted it. Home does the same"]);
+}
+
+#[test]
+fn a_recovery_from_before_the_split_neither_deletes_a_data_key_nor_brings_it_back() {
+    let mut sites = Sites::paired();
+    sites.0[MAIN].make([add(ANN)]);
+    sites.0[MAIN].register();
+    sites.renew(EU);
+    let copy = sites.0[EU].state.keys().data_key(ONE).cloned();
+    let deletion_and_recovery = [None, copy].map(|it| Update::DataKey(ONE, it.map(Box::new)));
+    receive(&mut sites.0[EU], deletion_and_recovery.into());
+    sites.switch_over(MAIN);
+    sites.take_over(MAIN);
+    sites.announce(MAIN);
+    assert_eq!(sites.homes(), [true, false]);
+    assert_lines(&sites.0[MAIN], &sites.0[EU], &[]);
+
+    sites.0[MAIN].delete_data_key();
+    sites.0[MAIN].check_reload();
+    assert_lines(&sites.0[MAIN], &sites.0[EU], &[]);
+}
+
+#[test]
+fn a_region_knows_of_a_deletion_from_before_its_first_copy() {
+    let mut pair = Pair::linked(Cluster::with_custody());
+    pair.home.make([create("a/k", 1, None), add(ANN)]);
+    pair.home.register();
+    pair.home.delete_data_key();
+    pair.share("a");
+    let [home, region] = [&pair.home, &pair.region].map(|it| it.state.erasures().spent.get(ONE));
+    assert!(home.is_some());
+    assert_eq!(region, home);
+    pair.region.check_reload();
 }
 
 #[test]

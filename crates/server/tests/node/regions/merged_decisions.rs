@@ -175,6 +175,26 @@ async fn a_recovery_in_the_old_home_outlives_the_merge() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_data_key_that_the_old_home_has_recovered_goes_only_if_the_new_home_deletes_it() {
+    let (mut main, mut eu) = paired_sites().await;
+    main.protect().await;
+    let kept = register(&main, KEY).await.data_key_id;
+    let deleted = register(&main, KEY).await.data_key_id;
+    lose_standby(&main, &mut eu).await;
+    for id in [&kept, &deleted] {
+        delete(&main, "admin", id).await.unwrap();
+    }
+    main.recover_all().await;
+    lose_home(&mut main, &mut eu).await;
+    delete(&eu, "admin", &deleted).await.unwrap();
+
+    let shown = come_back(&mut main, &eu).await;
+    assert!(shown.iter().all(|line| !line.contains("data key")));
+    get(&eu, &kept).await.unwrap();
+    get(&eu, &deleted).await.unwrap_err();
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_outdated_region_brings_no_recovered_compromise_back() {
     let (mut main, mut eu, mut us) = paired_sites_and_region().await;
     main.protect().await;
