@@ -3,7 +3,7 @@
 
 mod spent;
 
-pub use spent::{Spent, SpentIds};
+pub use spent::{RecoveryFields, Spent, SpentIds};
 
 use crate::audit::Note;
 use crate::codec::Later;

@@ -104,16 +104,10 @@ impl Shared {
     }
 
     /// Remembers that a data key is gone. Earlier levels have no row for this.
-    pub(crate) fn spend(&mut self, id: DataKeyId, why: Spent) {
+    pub(crate) fn spend(&mut self, id: DataKeyId, why: Spent, recoveries: u32) {
         if self.has(Feature::SpentDataKeys) {
-            self.erasures.spent.add(&mut self.rows, id, why);
+            self.erasures.spent.add(&mut self.rows, id, why, recoveries);
         }
-    }
-
-    /// For a deletion that this site decides or merges. No recovery that another site remembers undoes one from a split.
-    pub(crate) fn note_deleted(&mut self, id: DataKeyId) {
-        self.spend(id, Spent::Deleted);
-        self.base.note_deleted(&mut self.rows, id);
     }
 
     pub(crate) fn raise_level(&mut self, to: Level, now: TimeMs) -> Result<(), Refusal> {

@@ -18,40 +18,64 @@ pub enum Spent {
     Lost,
 }
 
-/// The newest [`SPENT_IDS_MAX`] ids.
+/// The fields of a data key, and of its spent id, that came with the fifth level.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecoveryFields {
+    /// How often custodians have taken its deletion back. This orders the deletions and recoveries that two sites know.
+    pub(crate) recoveries: u32,
+    later: Later<()>,
+}
+
+/// The newest [`SPENT_IDS_MAX`] ids. That of a recovered data key stays among them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SpentIds {
-    in_order: BTreeMap<u64, (DataKeyId, Spent)>,
+    /// The values are the rows.
+    in_order: BTreeMap<u64, ((DataKeyId, Spent), Later<RecoveryFields>)>,
     places: BTreeMap<DataKeyId, u64>,
 }
 
 impl SpentIds {
     /// `None` if the id was never spent, or is forgotten.
     pub fn get(&self, id: DataKeyId) -> Option<Spent> {
-        self.in_order
-            .get(self.places.get(&id)?)
-            .map(|(_, why)| *why)
+        let ((_, why), _) = self.in_order.get(self.places.get(&id)?)?;
+        Some(*why)
     }
 
-    /// The deleted ids from this place on, each with its place. A recovered data key stays among them.
+    /// How often the data key had been recovered when it went.
+    pub(crate) fn recoveries(&self, id: DataKeyId) -> u32 {
+        let row = (self.places.get(&id)).and_then(|place| self.in_order.get(place));
+        row.map_or(0, |(_, later)| later.recoveries)
+    }
+
+    /// Whether the data key was deleted after it had been recovered this often.
+    pub(crate) fn is_deleted_after(&self, id: DataKeyId, recoveries: u32) -> bool {
+        self.get(id) == Some(Spent::Deleted) && self.recoveries(id) >= recoveries
+    }
+
+    /// The deleted ids from this place on, each with its place and its recoveries.
     pub(crate) fn deleted_from(
         &self,
         place: u64,
-    ) -> impl DoubleEndedIterator<Item = (u64, DataKeyId)> {
+    ) -> impl DoubleEndedIterator<Item = (u64, (DataKeyId, u32))> {
         let all = self.in_order.range(place..);
-        all.filter_map(|(place, (id, why))| (*why == Spent::Deleted).then_some((*place, *id)))
+        all.filter_map(|(place, ((id, why), later))| {
+            (*why == Spent::Deleted).then_some((*place, (*id, later.recoveries)))
+        })
     }
 
-    pub(crate) fn add(&mut self, rows: &mut Rows, id: DataKeyId, why: Spent) {
+    /// The count of recoveries never falls.
+    pub(crate) fn add(&mut self, rows: &mut Rows, id: DataKeyId, why: Spent, recoveries: u32) {
+        let mut later = Later(RecoveryFields::default());
+        later.recoveries = recoveries.max(self.recoveries(id));
         let next = self
             .in_order
             .last_key_value()
             .map_or(0, |(last, _)| last.saturating_add(1));
         let place = *self.places.entry(id).or_insert(next);
-        self.in_order.insert(place, (id, why));
-        rows.save(Table::Erased, row_name(place), &((id, why), Later(())));
+        self.in_order.insert(place, ((id, why), later));
+        rows.save(Table::Erased, row_name(place), &((id, why), later));
         if self.in_order.len() > SPENT_IDS_MAX
-            && let Some((place, (id, _))) = self.in_order.pop_first()
+            && let Some((place, ((id, _), _))) = self.in_order.pop_first()
         {
             self.places.remove(&id);
             rows.remove(Table::Erased, row_name(place));
@@ -63,15 +87,15 @@ impl SpentIds {
     }
 
     pub(super) fn load_row(&mut self, row: StoredRow<'_>) -> Result<(), CorruptRow> {
-        let ([_, place], (id, why)) = (row.numbers()?, row.only_field()?);
-        self.in_order.insert(place, (id, why));
+        let ([_, place], spent @ ((id, _), _)) = (row.numbers()?, row.value()?);
+        self.in_order.insert(place, spent);
         self.places.insert(id, place);
         Ok(())
     }
 
     pub(super) fn each_row(&self, sink: &mut RowSink<'_>) {
         for (place, spent) in &self.in_order {
-            sink.add(Table::Erased, &row_name(*place), &(spent, Later(())));
+            sink.add(Table::Erased, &row_name(*place), spent);
         }
     }
 }
@@ -89,9 +113,9 @@ mod tests {
         let id = |number: usize| DataKeyId(u128::try_from(number).unwrap().to_be_bytes());
         let mut spent = SpentIds::default();
         for number in 0..=SPENT_IDS_MAX {
-            spent.add(&mut Rows::default(), id(number), Spent::Lost);
+            spent.add(&mut Rows::default(), id(number), Spent::Lost, 0);
         }
-        spent.add(&mut Rows::default(), id(2), Spent::Deleted);
+        spent.add(&mut Rows::default(), id(2), Spent::Deleted, 0);
         assert_eq!(
             [0, 1, 2].map(|it| spent.get(id(it))),
             [None, Some(Spent::Lost), Some(Spent::Deleted)]

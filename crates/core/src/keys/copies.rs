@@ -13,7 +13,7 @@ use crate::audit::{Note, Replayed};
 use crate::context::Labels;
 use crate::custody::Custodians;
 use crate::entry::Entry;
-use crate::erasure::{Cause, Spent};
+use crate::erasure::Cause;
 use crate::ids::{AuditSequence, DataKeyId, KeyId, TimeMs, VersionNumber};
 use crate::level::Feature;
 use crate::lifecycle::{KeyState, Life};
@@ -24,7 +24,6 @@ use crate::rows::Rows;
 use crate::shared::Shared;
 use conclave_record::details::StateChange;
 use conclave_record::{AuditOperation as Op, AuditRecord};
-use std::collections::BTreeSet;
 
 impl Keys {
     /// Replaces the key with home's. The caller has checked that the keyring is home's. Home's key need not continue an outdated one.
@@ -159,13 +158,8 @@ impl Keys {
             };
             shared.record_by_node(entry, operation, note);
         }
-        // After a switchover, another region may still have a data key that this one has never got.
-        let is_known =
-            self.remove_data_key(shared, id).is_some() || shared.has(Feature::SpentDataKeys);
-        if is_known && new.is_none() {
-            shared.spend(id, Spent::Deleted);
-        }
         if let Some(new) = new {
+            self.remove_data_key(shared, id);
             if shared.has(Feature::Merges) {
                 self.free_labels(shared, new);
             }
@@ -178,15 +172,11 @@ impl Keys {
                     ..new.clone()
                 },
             );
+        } else {
+            // After a switchover, another region may still have a data key that this one has never got.
+            self.end_data_key(shared, id, 0);
         }
         Ok(())
-    }
-
-    /// Remembers what home has deleted. A data key that is still here goes when home's changes reach it.
-    pub(crate) fn receive_deletions(&self, shared: &mut Shared, ids: &BTreeSet<DataKeyId>) {
-        for id in ids.iter().filter(|id| self.data_key(**id).is_none()) {
-            shared.spend(*id, Spent::Deleted);
-        }
     }
 
     /// Makes a keyring of home this cluster's own. Home may have cancelled a destruction unheard, so none is due soon.

@@ -47,7 +47,7 @@ impl Keys {
             && before.activate_at.is_none()
         {
             let activate_at = Some(old.created_at);
-            new.later = DataKeyFields::with(Some(DataKeyLife {
+            new.later.life = Some(Box::new(DataKeyLife {
                 activate_at,
                 ..*after
             }));
@@ -190,7 +190,10 @@ fn changed_data_key(
     Ok(DataKey {
         labels: changed_labels(&old.labels, set, remove, Feature::DataKeyLifecycle.level())?,
         revision: entry.revision,
-        later: DataKeyFields::with(Some(life)),
+        later: Later(DataKeyFields {
+            life: Some(life.into()),
+            later: old.later.later,
+        }),
         ..old.clone()
     })
 }

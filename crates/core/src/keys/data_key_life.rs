@@ -4,8 +4,9 @@ use super::labels::describe_labels;
 use crate::codec::Later;
 use crate::context::Labels;
 use crate::descriptor::{About, Descriptor};
+use crate::erasure::RecoveryFields;
 use crate::ids::{DataKeyId, Revision, TimeMs};
-use crate::level::Feature;
+use crate::level::{Feature, Level};
 use crate::lifecycle::{Direction, KeyState};
 use crate::rules::Permission;
 use conclave_record::AuditOperation as Op;
@@ -20,7 +21,7 @@ pub const UNIQUE_PREFIX: &str = "unique:";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataKeyFields {
     pub life: Option<Box<DataKeyLife>>,
-    pub later: Later<()>,
+    pub later: Later<RecoveryFields>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,8 +61,20 @@ impl DataKeyFields {
     pub fn with(life: Option<DataKeyLife>) -> Later<Self> {
         Later(Self {
             life: life.map(Box::new),
-            later: Later(()),
+            later: Later::default(),
         })
+    }
+
+    pub(crate) fn recoveries(&self) -> u32 {
+        self.later.recoveries
+    }
+
+    pub(crate) fn since(&self) -> Level {
+        if self.recoveries() > 0 {
+            Feature::ProtectionPeriod.level()
+        } else {
+            Level::FIRST
+        }
     }
 }
 

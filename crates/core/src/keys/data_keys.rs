@@ -7,6 +7,7 @@ use crate::audit::Note;
 use crate::codec;
 use crate::custody::Backup;
 use crate::entry::Entry;
+use crate::erasure::Spent;
 use crate::ids::{DataKeyId, KeyId, VersionNumber};
 use crate::lifecycle::KeyState;
 use crate::names::KeyName;
@@ -208,9 +209,21 @@ impl Keys {
         {
             return Err(DataKeyRefusal::Active(id).into());
         }
-        self.remove_data_key(shared, id);
-        shared.note_deleted(id);
+        self.end_data_key(shared, id, 0);
         Ok(())
+    }
+
+    /// Removes a data key, and remembers its deletion. Another site may know of more `recoveries`. Returns whether it was here.
+    pub(super) fn end_data_key(
+        &mut self,
+        shared: &mut Shared,
+        id: DataKeyId,
+        recoveries: u32,
+    ) -> bool {
+        let removed = self.remove_data_key(shared, id);
+        let own = removed.as_ref().map_or(0, |it| it.later.recoveries());
+        shared.spend(id, Spent::Deleted, own.max(recoveries));
+        removed.is_some()
     }
 
     pub(super) fn remove_data_key(

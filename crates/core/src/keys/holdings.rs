@@ -5,7 +5,6 @@ use super::data_key::DataKey;
 use super::sharing::KeyCopy;
 use super::states::life_of;
 use crate::codec;
-use crate::erasure::Spent;
 use crate::ids::{DataKeyId, KeyId, TimeMs, VersionNumber};
 use crate::level::Feature;
 use crate::lifecycle::{KeyState, Life, Transition};
@@ -88,7 +87,7 @@ impl Keys {
         let id = self.place_of_data_key(shared, id, (theirs.key, theirs.created_at));
         let key = self.by_id(theirs.key);
         let version = key.and_then(|it| it.versions.get(theirs.version));
-        let is_ended = shared.erasures.spent.get(id) == Some(Spent::Deleted)
+        let is_ended = (shared.erasures.spent).is_deleted_after(id, theirs.later.recoveries())
             || key.is_some_and(|it| it.info.state == KeyState::Destroyed)
             || version.is_some_and(|it| it.state == KeyState::Destroyed);
         let has_taken_label = || {

@@ -12,7 +12,6 @@ use crate::audit::Note;
 use crate::codec;
 use crate::context::Labels;
 use crate::entry::Entry;
-use crate::erasure::Spent;
 use crate::ids::{DataKeyId, KeyId, TimeMs, VersionNumber};
 use crate::lifecycle::{KeyState, Life};
 use crate::limits::SPARED_DESTRUCTION_WAIT_MS;
@@ -178,13 +177,9 @@ impl Keys {
             DataKeyStep::Activate => LifeStep::Activate(None),
             DataKeyStep::Deactivate(at) => LifeStep::Deactivate(Some(at)),
             DataKeyStep::MarkCompromised => LifeStep::MarkCompromised,
-            DataKeyStep::Recover => {
-                shared.spend(id, Spent::Lost);
-                return Some(());
-            }
-            DataKeyStep::Delete => {
-                self.remove_data_key(shared, id)?;
-                shared.note_deleted(id);
+            DataKeyStep::Delete(recoveries) => {
+                self.data_key(id)?;
+                self.end_data_key(shared, id, recoveries);
                 shared.record_by_node(entry, Op::DeleteDataKey, note);
                 return Some(());
             }
@@ -198,12 +193,7 @@ impl Keys {
 
 impl DataKey {
     /// `key` wraps this data key.
-    pub(crate) fn facts(
-        &self,
-        shared: &Shared,
-        (id, key): (DataKeyId, &Key),
-        now: TimeMs,
-    ) -> DataKeyFacts {
+    pub(crate) fn facts(&self, (id, key): (DataKeyId, &Key), now: TimeMs) -> DataKeyFacts {
         let (life, version) = (self.life(), key.versions.get(self.version));
         DataKeyFacts {
             id,
@@ -215,7 +205,7 @@ impl DataKey {
             deactivate_at: life.and_then(|it| it.deactivate_at),
             changed_at: life.and_then(|it| it.changed_at),
             labels: codec::digest(&self.labels),
-            is_recovered: shared.erasures.spent.get(id) == Some(Spent::Deleted),
+            recoveries: self.later.recoveries(),
         }
     }
 }

@@ -2,7 +2,6 @@
 
 use super::Keys;
 use super::data_key::DataKey;
-use super::data_key_life::DataKeyFields;
 use super::destroyed::Destruction;
 use super::key::Key;
 use super::release::name_after_release;
@@ -87,8 +86,14 @@ impl Keys {
         shared: &mut Shared,
         entry: Entry,
         id: DataKeyId,
-        data_key: DataKey,
+        mut data_key: DataKey,
     ) {
+        data_key.later.later.recoveries = shared
+            .erasures
+            .spent
+            .recoveries(id)
+            .max(data_key.later.recoveries())
+            .saturating_add(1);
         self.withdraw_rewrap_request(shared, entry, (data_key.key, data_key.version));
         self.put_back_data_key(shared, entry, id, data_key);
     }
@@ -129,7 +134,7 @@ impl Keys {
             life.reached = to;
         }
         (life.reached, life.changed_at) = (life.state(entry.time), Some(entry.time));
-        (data_key.later, data_key.revision) = (DataKeyFields::with(Some(life)), entry.revision);
+        (data_key.later.life, data_key.revision) = (Some(life.into()), entry.revision);
         self.put_data_key(shared, id, data_key);
         Some(())
     }

@@ -129,7 +129,7 @@ impl Keys {
         if let Some(id) = DataKeyId::from_slice(&record.data_key_id).filter(|_| registers) {
             // The record may be of a repeated request, whose data key the backup has.
             if self.data_key(id).is_none() {
-                shared.spend(id, Spent::Lost);
+                shared.spend(id, Spent::Lost, 0);
             }
             Replayed::Lost
         } else {
@@ -263,10 +263,7 @@ impl Keys {
                 if restoration.replaced_data_keys.contains(&id) {
                     return Ok(Replayed::Withheld);
                 }
-                shared.spend(id, Spent::Deleted);
-                Ok(Replayed::done_if(
-                    self.remove_data_key(shared, id).is_some(),
-                ))
+                Ok(Replayed::done_if(self.end_data_key(shared, id, 0)))
             }
 
             Op::ReleaseKeyName => Ok(self.release_name_again(shared, entry, record)),

@@ -6,7 +6,7 @@ use super::losses::{Loss, Losses};
 use super::row::{BASE_ROW, BaseRow, Part, encode};
 use super::split::Split;
 use crate::codec;
-use crate::ids::{DataKeyId, KeyId, VersionNumber};
+use crate::ids::{KeyId, VersionNumber};
 use crate::lifecycle::Life;
 use crate::names::KeyName;
 use crate::rows::{CorruptRow, RowSink, Rows, StoredRow, Table};
@@ -26,7 +26,7 @@ pub(crate) struct Base {
     lost_lives: BTreeMap<Part, Life>,
     pub(crate) losses: Losses,
     /// The digests of the merged differences, because each node of each returning site sends all its states. Also the ids of the data keys
-    /// that have come back, and the digests of the deleted ones' ids.
+    /// that have come back.
     recorded: BTreeSet<[u8; 16]>,
 }
 
@@ -199,15 +199,6 @@ impl Base {
             self.recorded.insert(digest);
         }
         is_new
-    }
-
-    /// Whether this site has deleted the data key in the split. False after a restore in it, which may have lost a recovery.
-    pub(crate) fn has_deleted(&self, id: DataKeyId) -> bool {
-        self.split().is_some_and(|it| it.restore.is_none()) && self.has_recorded(codec::digest(&id))
-    }
-
-    pub(crate) fn note_deleted(&mut self, rows: &mut Rows, id: DataKeyId) {
-        self.note_recorded(rows, codec::digest(&id));
     }
 
     pub(crate) fn each_row(&self, sink: &mut RowSink<'_>) {

@@ -51,9 +51,8 @@ pub(crate) enum DataKeyStep {
     Activate,
     Deactivate(TimeMs),
     MarkCompromised,
-    Delete,
-    /// Home forgets that it has deleted the data key, and so takes it back.
-    Recover,
+    /// After this many recoveries.
+    Delete(u32),
 }
 
 /// The difference as custodians see it. Erasures come first, and then all else that is final. Material that only returns comes last.
@@ -148,7 +147,7 @@ impl Summary {
             let (rank, erasure) = match effect {
                 Effect::Destroyed(.., erasure) => (0, erasure),
                 Effect::Life(_, life) if ends(life) => (1, None),
-                Effect::Lost | Effect::DataKey(_, DataKeyStep::Delete) => (1, None),
+                Effect::Lost | Effect::DataKey(_, DataKeyStep::Delete(_)) => (1, None),
                 Effect::Life(..)
                 | Effect::Recovery(_)
                 | Effect::Label(..)

@@ -48,8 +48,8 @@ pub struct DataKeyFacts {
     pub changed_at: Option<TimeMs>,
     /// A digest.
     pub labels: [u8; 16],
-    /// Whether the custodians have taken its deletion back.
-    pub is_recovered: bool,
+    /// How often the custodians have taken its deletion back.
+    pub recoveries: u32,
 }
 
 impl KeyFacts {

@@ -128,7 +128,7 @@ fn data_key(state: KeyState, deactivate_at: Option<u64>) -> DataKeyFacts {
         deactivate_at: deactivate_at.map(TimeMs),
         changed_at: None,
         labels: [0; 16],
-        is_recovered: false,
+        recoveries: 0,
     }
 }
 
@@ -250,7 +250,7 @@ fn a_home_that_has_gone_back_lists_each_change_but_a_compromise() {
     for (effect, is_listed) in [
         (Effect::Life(None, Life::DEACTIVATED), true),
         (Effect::Life(None, Life::COMPROMISED), false),
-        (step(DataKeyStep::Delete), true),
+        (step(DataKeyStep::Delete(0)), true),
         (step(DataKeyStep::MarkCompromised), false),
         (Effect::Returns, false),
     ] {

@@ -40,8 +40,8 @@ pub(crate) enum Source {
 pub(crate) enum States {
     Rules(Box<RuleRange>),
     Keys(Vec<KeyStates>, Vec<DataKeyFacts>),
-    /// The data keys that the site has deleted, in any of these keyrings.
-    Deleted(BTreeSet<KeyringName>, Vec<DataKeyId>),
+    /// The data keys that the site has deleted, in any of these keyrings, each with its count of recoveries.
+    Deleted(BTreeSet<KeyringName>, Vec<(DataKeyId, u32)>),
 }
 
 /// All rules of one keyring, or of `*`, from one rule until before another. Rules of one effect and principal stay together.

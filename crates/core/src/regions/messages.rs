@@ -161,8 +161,8 @@ pub enum Update {
     Inherit(Inheritance),
     /// After [`Self::Shares`], for those that have had another home.
     EarlierHomes(BTreeMap<KeyringName, EarlierHomes>),
-    /// After [`Self::Shares`]. A first copy does not show these deletions, and a restored home may need to hear of them.
-    DeletedDataKeys(BTreeSet<DataKeyId>),
+    /// Each with its count of recoveries. A first copy does not show deletions, and [`Self::DataKey`] does not show this count.
+    DeletedDataKeys(BTreeMap<DataKeyId, u32>),
 }
 
 /// A cluster whose callers count as home's: the other site of home's pair, or the home from which it has taken over.
@@ -257,7 +257,7 @@ impl Update {
         matches!(self, Self::Key(_) | Self::DataKey(..))
     }
 
-    /// Whether this update comes only once for each list of shares.
+    /// Whether this update belongs to a list of shares, which home does not send again.
     pub(crate) fn is_of_list(&self) -> bool {
         matches!(
             self,
@@ -291,8 +291,9 @@ impl Update {
             | Self::KeySet { .. }
             | Self::Above { .. }
             | Self::EndLogins
-            | Self::DataKey(..)
+            | Self::DataKey(_, None)
             | Self::Position(..) => Feature::Regions.level(),
+            Self::DataKey(_, Some(it)) => Feature::Regions.level().max(it.later.since()),
             Self::Key(copy) => Feature::Regions.level().max(copy.since()),
         }
     }

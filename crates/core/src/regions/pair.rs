@@ -137,6 +137,18 @@ impl Proposal {
         }
     }
 
+    /// The votes end if the other site has changed. With other keys it may be restored, so a merge needs a new comparison.
+    pub(crate) fn take_answer(&mut self, site: &Site) {
+        let known = self.theirs.take();
+        if known.as_ref().map(Site::digest) != Some(site.digest()) {
+            *self = Self::new(self.ours.clone(), true, self.salt, self.at);
+        }
+        let has_other_keys =
+            known.is_some_and(|it| it.offer.fingerprint() != site.offer.fingerprint());
+        let outdated = self.ours.later.difference.take_if(|_| has_other_keys);
+        self.theirs = outdated.is_none().then(|| site.clone());
+    }
+
     /// The same in both sites if they vote on the same.
     pub fn id(&self) -> Option<Fingerprint> {
         let both = BTreeSet::from([self.ours.digest(), self.theirs.as_ref()?.digest()]);

@@ -168,10 +168,7 @@ impl State {
                 let Some(site) = &answer.site else {
                     return self.reinstate(entry, &proposal);
                 };
-                if proposal.theirs.as_ref().map(Site::digest) != Some(site.digest()) {
-                    proposal = Proposal::new(proposal.ours, true, proposal.salt, proposal.at);
-                }
-                proposal.theirs = Some(site.clone());
+                proposal.take_answer(site);
                 self.put_proposal(Some(proposal));
             }
         }

@@ -51,7 +51,7 @@ impl State {
                 let mut deleted = self.deleted_data_keys(*from);
                 let page = deleted
                     .by_ref()
-                    .take(const { STATES_PAGE_BYTES / size_of::<DataKeyId>() });
+                    .take(const { STATES_PAGE_BYTES / size_of::<(DataKeyId, u32)>() });
                 let states = States::Deleted(keyrings.clone(), page.map(|it| it.1).collect());
                 (
                     None,
@@ -95,13 +95,13 @@ impl State {
         })
     }
 
-    /// From this place in the list of spent ids on, each with its place. Leaves out those that have come back.
+    /// From this place in the list of spent ids on, each with its place and its recoveries. Leaves out those that have come back.
     pub(super) fn deleted_data_keys(
         &self,
         from: u64,
-    ) -> impl DoubleEndedIterator<Item = (u64, DataKeyId)> {
+    ) -> impl DoubleEndedIterator<Item = (u64, (DataKeyId, u32))> {
         let deleted = self.shared.erasures.spent.deleted_from(from);
-        deleted.filter(|(_, id)| self.keys.data_key(*id).is_none())
+        deleted.filter(|(_, (id, _))| self.keys.data_key(*id).is_none())
     }
 
     /// Of one keyring, or the latest of all.
@@ -217,7 +217,7 @@ impl State {
                 last = Some((key.info.name.clone(), None));
             }
             for (id, data_key) in self.keys.data_keys_of(key.info.id, after) {
-                let facts = data_key.facts(&self.shared, (id, key), self.time);
+                let facts = data_key.facts((id, key), self.time);
                 if !fits(codec::encoded_bytes(&facts)) {
                     return (States::Keys(keys, data_keys), last);
                 }

@@ -3,7 +3,7 @@
 use super::State;
 use crate::audit::Note;
 use crate::entry::Entry;
-use crate::erasure::Cause;
+use crate::erasure::{Cause, Spent};
 use crate::ids::{ClusterId, Revision};
 use crate::level::Feature;
 use crate::limits::{KEY_SET_BYTES_MAX, LISTED_DELETIONS_MAX, SHARES_MAX, TEXT_BYTES_MAX};
@@ -222,7 +222,9 @@ impl State {
             }
             Update::EarlierHomes(all) => home.receive_earlier_homes(all),
             Update::DeletedDataKeys(ids) if ids.len() <= LISTED_DELETIONS_MAX => {
-                self.keys.receive_deletions(&mut self.shared, ids);
+                for (id, recoveries) in ids {
+                    self.shared.spend(*id, Spent::Deleted, *recoveries);
+                }
             }
             Update::Paired(id) => self.become_standby(entry, home, *id),
             Update::StepUp(handover) => self.step_up(entry, home, handover),

@@ -86,7 +86,9 @@ impl State {
                     keys.merge_alias(shared, cause, *id, &alias);
                 }
                 (Effect::DataKey(id, step), _) => {
-                    let deleted = keys.data_key(id).filter(|_| step == DataKeyStep::Delete);
+                    let deleted = keys
+                        .data_key(id)
+                        .filter(|_| matches!(step, DataKeyStep::Delete(_)));
                     self.deleted_data_key = deleted.cloned().map(Box::new);
                     keys.merge_data_key(shared, cause, id, step);
                     self.note_endings();

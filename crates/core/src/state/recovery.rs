@@ -3,6 +3,7 @@
 use super::State;
 use crate::audit::{Note, Replay, Replayed};
 use crate::entry::Entry;
+use crate::erasure::Spent;
 use crate::ids::{AuditSequence, DataKeyId, KeyId, VersionNumber};
 use crate::keys::{Key, Keys, Restoration, RewrapPolicy};
 use crate::lifecycle::KeyState;
@@ -113,11 +114,8 @@ impl State {
         let is_meant = |kind: &Kind| kind.state() == Some(from);
         if let Some(id) = DataKeyId::from_slice(&record.data_key_id) {
             let kind = Kind::OF_DATA_KEYS.into_iter().find(is_meant);
-            let id = EndingId::of_data_key(id, kind.ok_or_else(|| record.unreadable("state"))?);
-            let ending = self.protection.endings.remove(&mut self.shared, id);
-            let ending = ending.filter(|ending| self.can_undo(ending));
-            let done = ending.and_then(|ending| self.undo_of_data_key(entry, ending));
-            return Ok(Replayed::done_if(done.is_some()));
+            let kind = kind.ok_or_else(|| record.unreadable("state"))?;
+            return Ok(self.recover_data_key_again(entry, id, kind));
         }
         let (part @ (id, version), _) = Keys::note_logged_state(restoration, record)?;
         let name = KeyName::new(&record.key).map_err(|_| record.unreadable("key"))?;
@@ -139,6 +137,20 @@ impl State {
             .rows
             .save_history(id, AuditSequence(record.sequence));
         Ok(Replayed::Done)
+    }
+
+    fn recover_data_key_again(&mut self, entry: Entry, id: DataKeyId, kind: Kind) -> Replayed {
+        let ending =
+            (self.protection.endings).remove(&mut self.shared, EndingId::of_data_key(id, kind));
+        let ending = ending.filter(|ending| self.can_undo(ending));
+        let done = ending.and_then(|ending| self.undo_of_data_key(entry, ending));
+        // Another site may bring it back, unless a later record deletes it again.
+        if kind == Kind::DataKeyDeletion && self.keys.data_key(id).is_none() {
+            let recoveries = self.shared.erasures.spent.recoveries(id);
+            self.shared
+                .spend(id, Spent::Lost, recoveries.saturating_add(1));
+        }
+        Replayed::done_if(done.is_some())
     }
 
     /// The custodians of a returning site have taken this deactivation back.

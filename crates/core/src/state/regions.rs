@@ -17,7 +17,7 @@ use crate::regions::{
     Cursor, Decision, LinkEvent, Proof, RegionStep, Reply, Request, Update, kept_items,
 };
 use crate::rules::{Actor, Permission};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 impl State {
     /// At home. Call this only on a state that has the request's entry. Key material is still under this cluster's KEK.
@@ -29,12 +29,24 @@ impl State {
         let cluster = self.cluster.unwrap_or_default();
         let subjects = (cluster, &self.access, &self.logins, &self.keys);
         let mut reply = self.regions.reply(subjects, (link, self.level()), request);
-        if self.has(Feature::Merges) && reply.updates.iter().any(Update::is_of_list) {
-            let newest = self.deleted_data_keys(0).rev().take(LISTED_DELETIONS_MAX);
-            let ids: BTreeSet<_> = newest.map(|(_, id)| id).collect();
-            (reply.updates).extend((!ids.is_empty()).then_some(Update::DeletedDataKeys(ids)));
-        }
+        reply.updates.extend(self.deletions_for(&reply.updates));
         Ok(reply)
+    }
+
+    /// The deleted data keys of which these updates say too little.
+    fn deletions_for(&self, updates: &[Update]) -> Option<Update> {
+        self.require(Feature::Merges).ok()?;
+        let counted = updates.iter().filter_map(|update| {
+            let Update::DataKey(id, None) = update else {
+                return None;
+            };
+            Some((*id, self.shared.erasures.spent.recoveries(*id))).filter(|(_, count)| *count > 0)
+        });
+        let has_list = updates.iter().any(Update::is_of_list);
+        let newest = has_list.then(|| self.deleted_data_keys(0).rev().map(|(_, it)| it));
+        let all = counted.chain(newest.into_iter().flatten());
+        let all: BTreeMap<_, _> = all.take(LISTED_DELETIONS_MAX).collect();
+        (!all.is_empty()).then_some(Update::DeletedDataKeys(all))
     }
 
     /// In a region: what a request says of the state, and the count of changes of the copy. The node adds the rest.

@@ -172,6 +172,9 @@ impl UseRecord {
         if self.refusal == Some(UseRefusal::AskHome) {
             since = since.max(Feature::Regions.level());
         }
+        if let Some(DataKeyUse::Register(new)) = self.data_key.as_deref() {
+            since = since.max(new.later.since());
+        }
         match self.data_key.as_deref() {
             Some(DataKeyUse::Register(new)) if new.later.life.is_some() => since
                 .max(level_of_data_key(&new.wrapped))

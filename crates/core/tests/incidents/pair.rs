@@ -6,9 +6,10 @@ use crate::incidents::cluster::{
     CUSTODIANS, Cluster, PROOF, create, custody, key, ring, transition,
 };
 use crate::incidents::regions::{Pair, offer, step};
+use conclave_core::merge::Summary;
 use conclave_core::refusal::PairRefusal;
 use conclave_core::regions::{
-    Contact, LinkEvent, Offer, PairEvent, PairWish, Proof, RegionStep, Update, Vote,
+    Comparison, Contact, LinkEvent, Offer, PairEvent, PairWish, Proof, RegionStep, Update, Vote,
 };
 use conclave_core::rules::Scope;
 use conclave_core::{Body, ClusterId, Refusal, RegionName, Revision, Transition};
@@ -317,4 +318,31 @@ fn a_restored_new_home_waits_for_the_leases_that_it_has_inherited() {
     let waiting = regions.unsettled(&scope, Revision(u64::MAX));
     let waiting: Vec<_> = waiting.map(|(name, ..)| name.clone()).collect();
     assert_eq!(waiting, [name_of(MAIN)]);
+}
+
+#[test]
+fn a_site_that_answers_with_other_keys_is_compared_again_before_anybody_can_sign() {
+    let mut sites = Sites::paired();
+    sites.take_over(EU);
+    sites.announce(EU);
+    let comparison = Comparison {
+        pair: sites.0[EU].state.regions().partner().map(|it| it.id),
+        difference: Summary::default(),
+        offer: offer_of(EU),
+        contact: Contact::default(),
+    };
+    let pair = comparison.pair;
+    tell(&mut sites.0[EU], PairEvent::Compared(comparison.into()));
+    sites.announce(EU);
+    let [returning, home] = &mut sites.0;
+    let proposal = |home: &Cluster| home.state.pair_proposal().cloned().expect("it is there");
+    assert!(proposal(home).decision().is_some());
+
+    let link = offer_of(EU).fingerprint();
+    let mut answer = returning.state.answer_to(link, link);
+    answer.site.as_mut().expect("it answers").offer.region = ClusterId([9; 16]);
+    let since = Some(proposal(home).ours.since);
+    tell(home, PairEvent::Answered((pair, since), answer));
+    assert_eq!(proposal(home).decision(), None);
+    assert_eq!(home.state.announcement().and_then(|it| it.site), None);
 }

@@ -3,7 +3,7 @@
 use super::{life, rule};
 use crate::codec::Later;
 use crate::context::Labels;
-use crate::ids::{AuditSequence, ClusterId, DataKeyId, KeyId, Revision, TimeMs};
+use crate::ids::{AuditSequence, ClusterId, KeyId, Revision, TimeMs};
 use crate::lifecycle::Life;
 use crate::merge::{Base, Basis, KeyFacts, Loss, Past, RuleBase, Split};
 use crate::names::{KeyName, KeyringName, RegionName};
@@ -99,20 +99,6 @@ fn only_the_lost_revisions_outlast_a_split() {
     assert!(base.note_recorded(&mut rows, [1; 16]) && !base.has_recorded([1; 16]));
     assert_eq!((base.key(KEY), base.losses.all()), (None, &losses[..]));
     assert_saved(&base, &rows);
-}
-
-#[test]
-fn a_deletion_in_a_split_counts_until_a_restore_may_have_lost_its_recovery() {
-    let (mut split, id) = (Split::for_test(Basis::Copy), DataKeyId([1; 16]));
-    let (mut base, mut rows) = in_split(split.clone());
-    assert!(!base.has_deleted(id));
-    base.note_deleted(&mut rows, id);
-    assert!(base.has_deleted(id));
-    assert_saved(&base, &rows);
-
-    split.restore = Some(Loss::for_test(3, 9));
-    base.put_split(&mut rows, split);
-    assert!(!base.has_deleted(id));
 }
 
 #[test]

@@ -2,7 +2,6 @@
 
 use super::Comparison;
 use super::base::BaseOf;
-use crate::erasure::Spent;
 use crate::ids::DataKeyId;
 use crate::merge::{DataKeyFacts, DataKeyStep, Difference, Effect, merge_data_key};
 use crate::names::KeyringName;
@@ -18,9 +17,11 @@ impl Comparison<'_> {
             .map(|it| it.info.state)
             .into_iter()
             .chain(version.map(|it| it.state));
-        let is_deleted = shared.erasures.spent.get(id) == Some(Spent::Deleted);
+        let is_deleted = shared
+            .erasures
+            .spent
+            .is_deleted_after(id, theirs.recoveries);
         let is_current = self.base != BaseOf::Outdated;
-        let is_recovered = theirs.is_recovered && !shared.base.has_deleted(id);
         let (words, effect) = match (keys.data_key(id), states.filter(|it| !it.processes()).min()) {
             _ if key.is_some_and(|it| it.info.name.keyring() != *self.keyring) => {
                 return Vec::new();
@@ -29,12 +30,8 @@ impl Comparison<'_> {
                 let Some(wrapper) = keys.by_id(ours.key) else {
                     return Vec::new();
                 };
-                return merge_data_key(&ours.facts(shared, (id, wrapper), self.state.time), theirs);
+                return merge_data_key(&ours.facts((id, wrapper), self.state.time), theirs);
             }
-            (None, _) if is_deleted && is_recovered && is_current => (
-                "the custodians of the returning site have recovered it. It comes back".to_owned(),
-                Effect::DataKey(id, DataKeyStep::Recover),
-            ),
             (Some(_), _) => return Vec::new(),
             (None, _) if is_deleted => return Vec::new(),
             (None, Some(state)) => (
@@ -65,7 +62,7 @@ impl Comparison<'_> {
     pub(super) fn deleted(
         &self,
         keyrings: &BTreeSet<KeyringName>,
-        id: DataKeyId,
+        (id, recoveries): (DataKeyId, u32),
     ) -> Option<Difference> {
         let (keys, shared) = (&self.state.keys, &self.state.shared);
         let ours = keys.data_key(id)?;
@@ -73,7 +70,7 @@ impl Comparison<'_> {
         // A request that was repeated here has given the same id to another data key.
         let is_another =
             self.since.0 > 0 && ours.created_at > self.since && !shared.base.has_recorded(id.0);
-        let (words, effect) = if shared.erasures.spent.get(id) == Some(Spent::Deleted) {
+        let (words, effect) = if ours.later.recoveries() > recoveries {
             (
                 "the returning site has deleted it, but home's custodians have recovered it. It stays",
                 Effect::Listed,
@@ -86,7 +83,7 @@ impl Comparison<'_> {
         } else {
             (
                 "the returning site has deleted it. Home does the same",
-                Effect::DataKey(id, DataKeyStep::Delete),
+                Effect::DataKey(id, DataKeyStep::Delete(recoveries)),
             )
         };
         let difference = Difference::new(&format!("data key {id}"), words, None, effect);

@@ -54,7 +54,7 @@ impl Comparison<'_> {
             States::Rules(range) => self.rules(range),
             States::Deleted(keyrings, ids) => ids
                 .iter()
-                .filter_map(|id| self.deleted(keyrings, *id))
+                .filter_map(|deleted| self.deleted(keyrings, *deleted))
                 .collect(),
         }
     }

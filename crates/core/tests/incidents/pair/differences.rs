@@ -1,6 +1,6 @@
 //! The lines that the custodians see before a merge.
 
-use super::{EU, MAIN, Sites, receive};
+use super::{EU, MAIN, Sites};
 use crate::incidents::aliases::set;
 use crate::incidents::cluster::{Cluster, DAY, create, destroy, rotate, transition, transition_of};
 use crate::incidents::data_key_lives::{ONE, change, is_recorded, registration};
@@ -8,7 +8,7 @@ use crate::incidents::logins::{BINDING, ISSUER, refresh};
 use crate::incidents::regions::Pair;
 use crate::incidents::rules::{add, remove};
 use conclave_core::Transition::{Deactivate, Disable, MarkCompromised, Suspend};
-use conclave_core::regions::{StatesCursor, Update};
+use conclave_core::regions::StatesCursor;
 use conclave_core::{Change, ExpectedAlias, LifeStep, Pairs};
 
 const ANN: &str = "allow ann user on a";
@@ -282,26 +282,6 @@ fn a_data_key_that_either_site_has_deleted_stays_deleted() {
     split.assert_lines(&["data key …marked it as compromised. Home does the same"]);
     split.returning.make([Change::DeleteDataKey { id: ONE }]);
     split.assert_lines(&["data key …has deleted it. Home does the same"]);
-}
-
-#[test]
-fn a_recovery_from_before_the_split_neither_deletes_a_data_key_nor_brings_it_back() {
-    let mut sites = Sites::paired();
-    sites.0[MAIN].make([add(ANN)]);
-    sites.0[MAIN].register();
-    sites.renew(EU);
-    let copy = sites.0[EU].state.keys().data_key(ONE).cloned();
-    let deletion_and_recovery = [None, copy].map(|it| Update::DataKey(ONE, it.map(Box::new)));
-    receive(&mut sites.0[EU], deletion_and_recovery.into());
-    sites.switch_over(MAIN);
-    sites.take_over(MAIN);
-    sites.announce(MAIN);
-    assert_eq!(sites.homes(), [true, false]);
-    assert_lines(&sites.0[MAIN], &sites.0[EU], &[]);
-
-    sites.0[MAIN].delete_data_key();
-    sites.0[MAIN].check_reload();
-    assert_lines(&sites.0[MAIN], &sites.0[EU], &[]);
 }
 
 #[test]

@@ -7,6 +7,7 @@ use crate::incidents::cluster::{
 };
 use crate::incidents::data_key_lives::{change, is_recorded, registration};
 use crate::incidents::restore::{DATA_KEY, deactivate_old_versions};
+use conclave_core::erasure::Spent;
 use conclave_core::{
     Change, DataKeyFields, DataKeyId, DataKeyLife, DataKeyUse, KeyId, KeyState, LifeStep, Pairs,
     TimeMs, Transition,
@@ -79,6 +80,18 @@ fn a_recovery_counts_the_endings_for_which_it_comes_too_late() {
     let mut requests = cluster.state.custodian_requests(TimeMs(cluster.time));
     assert_eq!(requests.next_back().map(|(_, it)| it.missed), Some(1));
     assert_eq!(cluster.key_state("a/k"), KeyState::Active);
+}
+
+#[test]
+fn a_restore_that_has_lost_a_recovered_data_key_does_not_take_it_for_deleted() {
+    let (mut old, id) = (protected(), DataKeyId([9; 16]));
+    let mut cluster = old.backup();
+    let record = registration(&old, id, Pairs::default());
+    assert!(is_recorded(&mut old, record));
+    delete_data_key(&mut old, id);
+    old.custodians_decide(all_by("eve"));
+    cluster.restore(&mut old, None);
+    assert_eq!(cluster.state.erasures().spent.get(id), Some(Spent::Lost));
 }
 
 #[test]

@@ -10,8 +10,8 @@ use crate::limits::{
     COMPARE_REST_FACTOR, LINK_COMMIT_PATIENCE, TICK_INTERVAL,
 };
 use crate::stopping::{pause, stopped};
-use conclave_core::State;
 use conclave_core::regions::{Announcement, Home, PairEvent};
+use conclave_core::{Fingerprint, State};
 use conclave_raft::{Replica, Role};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -27,6 +27,8 @@ struct Announcer {
     contact: Option<[u8; 16]>,
     /// Before this time, a difference that the custodians can see is not computed again.
     next_comparison: Option<Instant>,
+    /// The other site's fingerprint at the last comparison.
+    compared: Option<Fingerprint>,
 }
 
 pub(crate) async fn announce(context: Arc<NodeContext>, mut stopping: watch::Receiver<bool>) {
@@ -108,13 +110,21 @@ impl Announcer {
         self.contact = Some(answer.contact);
         let pair = home.later.partner.as_ref().map(|it| it.id);
         let is_shown = announcement.site.is_some();
-        let event = PairEvent::Answered((pair, announcement.site.map(|it| it.since)), answer);
-        context.commit_news(replica, event).await?;
+        let is_wanted =
+            || replica.with_state(|it| it.wants_comparison(yielding, announcement.link));
+        // A site with other keys may be restored. Custodians must not sign the difference of its earlier state.
+        let other = answer.site.as_ref().map(|it| it.offer.fingerprint());
+        let is_unseen = other.is_some() && other != self.compared && is_wanted();
+        if !is_unseen {
+            let event = PairEvent::Answered((pair, announcement.site.map(|it| it.since)), answer);
+            context.commit_news(replica, event).await?;
+        }
 
         let began = Instant::now();
-        let is_due = !is_shown || self.next_comparison.is_none_or(|it| it <= began);
-        if is_due && replica.with_state(|it| it.wants_comparison(yielding, announcement.link)) {
+        let is_due = is_unseen || !is_shown || self.next_comparison.is_none_or(|it| it <= began);
+        if is_due && is_wanted() {
             compare(context, replica, &mut connection, home, (offer, &keys)).await?;
+            self.compared = other.or(yielding);
             let pause = COMPARE_PAUSE.max(began.elapsed() * COMPARE_REST_FACTOR);
             self.next_comparison = Some(Instant::now() + pause);
         }

@@ -175,23 +175,32 @@ async fn a_recovery_in_the_old_home_outlives_the_merge() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_data_key_that_the_old_home_has_recovered_goes_only_if_the_new_home_deletes_it() {
+async fn the_last_deletion_or_recovery_of_a_data_key_outlives_the_merge() {
     let (mut main, mut eu) = paired_sites().await;
     main.protect().await;
-    let kept = register(&main, KEY).await.data_key_id;
-    let deleted = register(&main, KEY).await.data_key_id;
-    lose_standby(&main, &mut eu).await;
-    for id in [&kept, &deleted] {
+    let mut ids = [const { Vec::new() }; 4];
+    for id in &mut ids {
+        *id = register(&main, KEY).await.data_key_id;
+    }
+    let [untouched, deleted_there, deleted_here, recovered_again] = &ids;
+    for id in &ids {
         delete(&main, "admin", id).await.unwrap();
     }
     main.recover_all().await;
+    delete(&main, "admin", recovered_again).await.unwrap();
+    lose_standby(&main, &mut eu).await;
+    main.recover_all().await;
+    delete(&main, "admin", deleted_there).await.unwrap();
     lose_home(&mut main, &mut eu).await;
-    delete(&eu, "admin", &deleted).await.unwrap();
+    delete(&eu, "admin", deleted_here).await.unwrap();
 
-    let shown = come_back(&mut main, &eu).await;
-    assert!(shown.iter().all(|line| !line.contains("data key")));
-    get(&eu, &kept).await.unwrap();
-    get(&eu, &deleted).await.unwrap_err();
+    come_back(&mut main, &eu).await;
+    for site in [&main, &eu] {
+        get(site, untouched).await.unwrap();
+        get(site, recovered_again).await.unwrap();
+        get(site, deleted_there).await.unwrap_err();
+        get(site, deleted_here).await.unwrap_err();
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -140,7 +140,7 @@ fn put(key: &mut KeyFacts, version: Option<u32>, state: KeyState) {
         .insert(version.map(VersionNumber), Life { state, earlier });
 }
 
-fn data_key(key: u8, is_recovered: bool) -> States {
+fn data_key(key: u8, recoveries: u32) -> States {
     let facts = DataKeyFacts {
         id: DataKeyId([7; 16]),
         key: KeyId([key; 16]),
@@ -151,7 +151,7 @@ fn data_key(key: u8, is_recovered: bool) -> States {
         deactivate_at: None,
         changed_at: None,
         labels: [0; 16],
-        is_recovered,
+        recoveries,
     };
     States::Keys(Vec::new(), vec![facts])
 }
@@ -189,8 +189,8 @@ fn a_page_changes_nothing_outside_its_keyring() {
         effects(&home, &aliases),
         [Effect::Alias(name("a/free")), Effect::Listed]
     );
-    assert_eq!(effects(&home, &data_key(1, false)), [Effect::Returns]);
-    assert_eq!(effects(&home, &data_key(2, false)), []);
+    assert_eq!(effects(&home, &data_key(1, 0)), [Effect::Returns]);
+    assert_eq!(effects(&home, &data_key(2, 0)), []);
 }
 
 #[test]
@@ -273,12 +273,37 @@ fn an_outdated_copy_brings_no_compromise_that_home_has_recovered_from() {
 }
 
 #[test]
-fn a_deleted_data_key_comes_back_only_if_the_other_site_has_recovered_it() {
+fn a_deleted_data_key_comes_back_only_if_the_other_site_has_recovered_it_since() {
     let (mut home, id) = (home(), DataKeyId([7; 16]));
-    (home.shared.erasures.spent).add(&mut home.shared.rows, id, Spent::Deleted);
-    let recovery = Effect::DataKey(id, DataKeyStep::Recover);
-    assert_eq!(effects(&home, &data_key(1, true)), [recovery]);
-    assert_eq!(effects(&home, &data_key(1, false)), []);
+    (home.shared.erasures.spent).add(&mut home.shared.rows, id, Spent::Deleted, 1);
+    assert_eq!(effects(&home, &data_key(1, 2)), [Effect::Returns]);
+    assert_eq!(effects(&home, &data_key(1, 1)), []);
+    assert_eq!(effects(&home, &data_key(1, 0)), []);
+}
+
+#[test]
+fn a_recovered_data_key_goes_only_if_the_other_site_has_deleted_it_since() {
+    let (mut home, id) = (home(), DataKeyId([7; 16]));
+    let data_key = DataKey {
+        key: KeyId([1; 16]),
+        version: VersionNumber(1),
+        wrapped: [1; 60].into(),
+        context: EncryptionContext::default(),
+        labels: Labels::default(),
+        created_at: TimeMs(1),
+        revision: Revision(1),
+        later: Later::default(),
+    };
+    (home.keys).recover_data_key(&mut home.shared, ENTRY, id, data_key);
+    let keyrings = [KeyringName::new("a").unwrap()];
+    let after = |count| {
+        effects(
+            &home,
+            &States::Deleted(keyrings.clone().into(), vec![(id, count)]),
+        )
+    };
+    assert_eq!(after(0), [Effect::Listed]);
+    assert_eq!(after(1), [Effect::DataKey(id, DataKeyStep::Delete(1))]);
 }
 
 #[test]
