@@ -41,6 +41,21 @@ class MergeAfterRestore(Pair):
         self.merge(self.twin, self.home, with_fingerprints=True)
         self.assertEqual(self.rights(self.twin), (False, False))
 
+    @slow
+    def test_custodians_never_see_the_difference_of_a_site_that_has_been_restored_since(self):
+        self.estate.back_up("home")
+        self.estate.stop("twin")
+        until(lambda: self.home.attempt(f"key disable {SECOND}").returncode == 0, "the standby's lease ends")
+        self.estate.stop("home")
+        self.estate.start("twin").vote("region take-over")
+        self.estate.start("home")
+        earlier = until(self.home.pair_fingerprint)
+        until(lambda: earlier in self.twin.pair().get("decision", ""))
+        self.assertIn(SECOND, str(self.twin.pair()["differences"]))
+        self.estate.restore("home")
+        shown = until(lambda: (pair := self.twin.pair()).get("decision") and earlier not in pair["decision"] and pair)
+        self.assertEqual(shown["differences"], [])
+
     def restore_the_standby_into_a_split_that_has_ended(self, with_records):
         self.home(f"key destroy {SECOND} --force")
         self.home("region wait")
