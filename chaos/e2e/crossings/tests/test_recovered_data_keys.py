@@ -88,7 +88,9 @@ class RecoveredDataKeys(Pair):
         self.estate.stop("home")
         until(lambda: not self.twin.leased(), "the lease ends")
         self.twin.vote("region take-over")
+        self.estate.start("home")
         self.estate.restore("home")
+        until(lambda: (own := self.home.pair_fingerprint()) and own in self.twin.pair().get("decision", ""), "both show the new merge")
         self.merge(self.twin, self.home, with_fingerprints=True)
         self.assert_last_steps_count(self.home, self.twin)
 
