@@ -231,6 +231,8 @@ pub const FEED_PAGE_BYTES: usize = 512 << 10;
 pub const REPLY_BYTES: usize = 4 << 20;
 /// The ids of the last deleted data keys that come with a list of shares.
 pub const LISTED_DELETIONS_MAX: usize = 4_096;
+/// A deletion in a split adds this to a data key's count of recoveries, so that it outranks those of the other site.
+pub const UNHEARD_RECOVERIES_MAX: u32 = 1_000;
 /// The remembered answers that go to the new home at a switchover. The newest have priority.
 pub const INHERITED_ANSWERS_BYTES_MAX: usize = 1 << 20;
 /// Home's authorities and revocation lists together.

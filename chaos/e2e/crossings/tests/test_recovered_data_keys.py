@@ -97,7 +97,7 @@ class RecoveredDataKeys(Pair):
     def return_the_region(self):
         region = self.estate["eu"]
         self.home("region wait")
-        if self.home("region status")["regions"]:
+        if "eu" in [it["name"] for it in self.home("region status")["regions"]]:
             self.home("region remove eu --force")
         until(lambda: not region.leased(), "the old lease ends")
         self.home.link("eu", region)
@@ -129,3 +129,20 @@ class RecoveredDataKeys(Pair):
         self.estate.restore("home", with_records=True)
         self.estate.start("eu")
         self.return_the_region()
+
+    @slow
+    def test_a_region_that_lags_returns_after_the_standby(self):
+        self.pair()
+        self.estate.add_region(lease="2s")
+        self.estate.back_up("home")
+        self.register()
+        self.take_steps(0)
+        self.home("region wait")
+        self.estate.stop("eu")
+        self.take_steps(1)
+        self.home("region wait")
+        self.estate.restore("home")
+        self.merge(self.home, self.twin, with_fingerprints=True, awaits_others=True)
+        self.estate.start("eu")
+        self.link_region(self.home)
+        self.assert_last_steps_count(self.home)

@@ -52,6 +52,11 @@ impl SpentIds {
         self.get(id) == Some(Spent::Deleted) && self.recoveries(id) >= recoveries
     }
 
+    /// How many ids can come before the oldest is forgotten.
+    pub(crate) fn room(&self) -> usize {
+        SPENT_IDS_MAX.saturating_sub(self.in_order.len())
+    }
+
     /// The deleted ids from this place on, each with its place and its recoveries.
     pub(crate) fn deleted_from(
         &self,

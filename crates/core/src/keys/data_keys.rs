@@ -10,6 +10,7 @@ use crate::entry::Entry;
 use crate::erasure::Spent;
 use crate::ids::{DataKeyId, KeyId, VersionNumber};
 use crate::lifecycle::KeyState;
+use crate::limits::UNHEARD_RECOVERIES_MAX;
 use crate::names::KeyName;
 use crate::refusal::{DataKeyRefusal, Refusal, SharedThing};
 use crate::rows::Table;
@@ -209,7 +210,9 @@ impl Keys {
         {
             return Err(DataKeyRefusal::Active(id).into());
         }
-        self.end_data_key(shared, id, 0);
+        let unheard = shared.base.split().map_or(0, |_| UNHEARD_RECOVERIES_MAX);
+        let recoveries = data_key.later.recoveries().saturating_add(unheard);
+        self.end_data_key(shared, id, recoveries);
         Ok(())
     }
 

@@ -165,6 +165,16 @@ impl Keys {
         Some(())
     }
 
+    /// Takes another site's count of recoveries, for a data key that is here, or for a deleted one.
+    pub(crate) fn take_count(&mut self, shared: &mut Shared, id: DataKeyId, recoveries: u32) {
+        if let Some(mut data_key) = self.data_key(id).cloned() {
+            data_key.later.later.recoveries = recoveries;
+            self.put_data_key(shared, id, data_key);
+        } else {
+            self.end_data_key(shared, id, recoveries);
+        }
+    }
+
     pub(crate) fn merge_data_key(
         &mut self,
         shared: &mut Shared,

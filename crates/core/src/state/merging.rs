@@ -6,7 +6,7 @@ use super::differences::Returning;
 use crate::access::RulesChange;
 use crate::audit::Note;
 use crate::entry::Entry;
-use crate::ids::Fingerprint;
+use crate::ids::{DataKeyId, Fingerprint};
 use crate::keys::{Key, KeyCopy};
 use crate::level::Feature;
 use crate::lifecycle::{KeyState, Life};
@@ -27,14 +27,29 @@ impl State {
     ) -> Result<Vec<Difference>, Refusal> {
         self.require(Feature::Merges)?;
         self.regions.handing_back(link)?;
-        let is_offered = |it: &KeyringName| self.regions.check_hand_back(link, it).is_ok();
-        let is_outside = !is_offered(&page.keyring)
-            || matches!(&page.states, States::Deleted(all, _) if !all.iter().all(is_offered));
         Ok(match self.returning_over(link) {
-            _ if is_outside => Vec::new(),
+            _ if self.is_outside(link, page) => Vec::new(),
             Returning::Partner => self.preview(page),
             site @ (Returning::Region | Returning::Again) => self.differences(page, site),
         })
+    }
+
+    /// Whether a merge of this page would change something, although the page may have no difference.
+    pub fn learns_from(&self, link: Fingerprint, page: &StatesPage) -> bool {
+        !self.counts_over(link, page).is_empty()
+    }
+
+    fn counts_over(&self, link: Fingerprint, page: &StatesPage) -> Vec<(DataKeyId, u32)> {
+        if self.is_outside(link, page) {
+            return Vec::new();
+        }
+        self.higher_counts(page, self.returning_over(link))
+    }
+
+    fn is_outside(&self, link: Fingerprint, page: &StatesPage) -> bool {
+        let is_offered = |it: &KeyringName| self.regions.check_hand_back(link, it).is_ok();
+        !is_offered(&page.keyring)
+            || matches!(&page.states, States::Deleted(all, _) if !all.iter().all(is_offered))
     }
 
     fn returning_over(&self, link: Fingerprint) -> Returning {
@@ -53,6 +68,9 @@ impl State {
         page: &StatesPage,
     ) -> Result<(), Refusal> {
         let differences = self.differences_over(link, page)?;
+        for (id, recoveries) in self.counts_over(link, page) {
+            self.keys.take_count(&mut self.shared, id, recoveries);
+        }
         let loss = self.loss_in(page, self.returning_over(link));
         if let Some(loss) = loss.filter(|_| !differences.is_empty()) {
             self.begin_split_for_loss(entry, link, (&page.keyring, loss));

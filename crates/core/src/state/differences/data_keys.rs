@@ -1,11 +1,55 @@
 //! The differences in registered data keys.
 
-use super::Comparison;
 use super::base::BaseOf;
+use super::{Comparison, Returning};
 use crate::ids::DataKeyId;
 use crate::merge::{DataKeyFacts, DataKeyStep, Difference, Effect, merge_data_key};
 use crate::names::KeyringName;
+use crate::regions::{States, StatesPage};
+use crate::state::State;
 use std::collections::BTreeSet;
+
+impl State {
+    /// The data keys that both sites have, or both lack, and of whose deletions the other one knows more. Each comes with its count of
+    /// recoveries. They are no difference, but home needs them to judge a third site that lags.
+    pub(in crate::state) fn higher_counts(
+        &self,
+        page: &StatesPage,
+        site: Returning,
+    ) -> Vec<(DataKeyId, u32)> {
+        let spent = &self.shared.erasures.spent;
+        let is_higher = |theirs: &&DataKeyFacts| {
+            let key = self.keys.by_id(theirs.key);
+            key.is_some_and(|key| key.info.name.keyring() == page.keyring)
+                && self.keys.data_key(theirs.id).is_some_and(|ours| {
+                    (ours.key, ours.created_at) == (theirs.key, theirs.created_at)
+                        && ours.later.recoveries() < theirs.recoveries
+                })
+        };
+        let is_unknown = |(id, recoveries): &(DataKeyId, u32)| {
+            self.keys.data_key(*id).is_none()
+                && !spent.is_deleted_after(*id, *recoveries)
+                && spent.recoveries(*id) <= *recoveries
+        };
+        match &page.states {
+            _ if self.base_for(page, site).0 == BaseOf::Outdated => Vec::new(),
+            States::Rules(_) => Vec::new(),
+            States::Keys(_, all) => {
+                let higher = all.iter().filter(is_higher);
+                higher.map(|it| (it.id, it.recoveries)).collect()
+            }
+            States::Deleted(_, all) => {
+                // A region must not make home forget its own deletions.
+                let room = if site == Returning::Partner {
+                    all.len()
+                } else {
+                    spent.room()
+                };
+                all.iter().copied().filter(is_unknown).take(room).collect()
+            }
+        }
+    }
+}
 
 impl Comparison<'_> {
     pub(super) fn data_key(&self, theirs: &DataKeyFacts) -> Vec<Difference> {

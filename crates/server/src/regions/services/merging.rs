@@ -51,7 +51,8 @@ impl LinkApi {
         }
         served.check_decided(&unsealed).await?;
         let found = replica.with_state(|state| state.differences_over(link, &asked.page))?;
-        if !asked.is_preview && !found.is_empty() {
+        let learns = || replica.with_state(|state| state.learns_from(link, &asked.page));
+        if !asked.is_preview && (!found.is_empty() || learns()) {
             let page = asked.page.into();
             let command = Command::new(
                 context.config.node,

@@ -190,6 +190,8 @@ async fn the_last_deletion_or_recovery_of_a_data_key_outlives_the_merge() {
     delete(&main, "admin", recovered_again).await.unwrap();
     lose_standby(&main, &mut eu).await;
     main.recover_all().await;
+    delete(&main, "admin", deleted_here).await.unwrap();
+    main.recover_all().await;
     delete(&main, "admin", deleted_there).await.unwrap();
     lose_home(&mut main, &mut eu).await;
     delete(&eu, "admin", deleted_here).await.unwrap();

@@ -9,7 +9,7 @@ use crate::lifecycle::Life;
 use crate::merge::{
     Basis, DataKeyFacts, DataKeyStep, Difference, Effect, KeyFacts, Loss, RuleBase, Split,
 };
-use crate::regions::{KeyStates, RuleRange, Source, States};
+use crate::regions::{KeyStates, RuleRange, Source, States, StatesPage};
 use crate::*;
 use std::collections::BTreeMap;
 
@@ -146,7 +146,7 @@ fn data_key(key: u8, recoveries: u32) -> States {
         key: KeyId([key; 16]),
         version: VersionNumber(1),
         is_destroyed: false,
-        created_at: NOW,
+        created_at: TimeMs(1),
         state: None,
         deactivate_at: None,
         changed_at: None,
@@ -281,9 +281,10 @@ fn a_deleted_data_key_comes_back_only_if_the_other_site_has_recovered_it_since()
     assert_eq!(effects(&home, &data_key(1, 0)), []);
 }
 
-#[test]
-fn a_recovered_data_key_goes_only_if_the_other_site_has_deleted_it_since() {
+/// The data key is that of [`data_key`], and has been recovered once.
+fn home_with_data_key() -> (State, DataKeyId) {
     let (mut home, id) = (home(), DataKeyId([7; 16]));
+    home.shared.level = Level::NEWEST;
     let data_key = DataKey {
         key: KeyId([1; 16]),
         version: VersionNumber(1),
@@ -295,6 +296,53 @@ fn a_recovered_data_key_goes_only_if_the_other_site_has_deleted_it_since() {
         later: Later::default(),
     };
     (home.keys).recover_data_key(&mut home.shared, ENTRY, id, data_key);
+    (home, id)
+}
+
+#[test]
+fn home_learns_the_counts_of_data_keys_in_which_the_sites_agree() {
+    let (mut home, id) = home_with_data_key();
+    let [new, deleted, lost] = [1, 2, 3].map(|byte| DataKeyId([byte; 16]));
+    let split = Split {
+        restored_after: Some(Revision(100)),
+        ..Split::for_test(Basis::Backup)
+    };
+    home.shared.base.put_split(&mut home.shared.rows, split);
+    (home.shared.erasures.spent).add(&mut home.shared.rows, deleted, Spent::Deleted, 1);
+    (home.shared.erasures.spent).add(&mut home.shared.rows, lost, Spent::Lost, 1);
+    let learnt = |states, whole| {
+        let page = StatesPage {
+            states,
+            ..page(Source::Copy(Revision(whole)), None)
+        };
+        home.higher_counts(&page, Returning::Region)
+    };
+    let gone = |count| {
+        States::Deleted(
+            [].into(),
+            [id, new, deleted, lost].map(|id| (id, count)).into(),
+        )
+    };
+    assert_eq!(learnt(data_key(1, 2), 101), [(id, 2)]);
+    assert_eq!(learnt(data_key(1, 2), 100), []);
+    assert_eq!(learnt(data_key(1, 1), 101), []);
+    assert_eq!(learnt(data_key(2, 2), 101), []);
+    assert_eq!(learnt(gone(0), 101), [(new, 0)]);
+    assert_eq!(learnt(gone(1), 101), [(new, 1), (lost, 1)]);
+    assert_eq!(learnt(gone(2), 101), [(new, 2), (deleted, 2), (lost, 2)]);
+}
+
+#[test]
+fn a_deletion_in_a_split_outranks_the_recoveries_of_the_other_site() {
+    let (mut home, id) = home_with_data_key();
+    (home.shared.base).put_split(&mut home.shared.rows, Split::for_test(Basis::Copy));
+    (home.keys.delete_data_key(&mut home.shared, ENTRY, id)).unwrap();
+    assert_eq!(effects(&home, &data_key(1, 5)), []);
+}
+
+#[test]
+fn a_recovered_data_key_goes_only_if_the_other_site_has_deleted_it_since() {
+    let (home, id) = home_with_data_key();
     let keyrings = [KeyringName::new("a").unwrap()];
     let after = |count| {
         effects(
