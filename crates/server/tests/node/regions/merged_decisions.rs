@@ -182,7 +182,7 @@ async fn the_last_deletion_or_recovery_of_a_data_key_outlives_the_merge() {
     for id in &mut ids {
         *id = register(&main, KEY).await.data_key_id;
     }
-    let [untouched, deleted_there, deleted_here, recovered_again] = &ids;
+    let [untouched, deleted_in_main, deleted_in_eu, recovered_again] = &ids;
     for id in &ids {
         delete(&main, "admin", id).await.unwrap();
     }
@@ -190,18 +190,18 @@ async fn the_last_deletion_or_recovery_of_a_data_key_outlives_the_merge() {
     delete(&main, "admin", recovered_again).await.unwrap();
     lose_standby(&main, &mut eu).await;
     main.recover_all().await;
-    delete(&main, "admin", deleted_here).await.unwrap();
+    delete(&main, "admin", deleted_in_eu).await.unwrap();
     main.recover_all().await;
-    delete(&main, "admin", deleted_there).await.unwrap();
+    delete(&main, "admin", deleted_in_main).await.unwrap();
     lose_home(&mut main, &mut eu).await;
-    delete(&eu, "admin", deleted_here).await.unwrap();
+    delete(&eu, "admin", deleted_in_eu).await.unwrap();
 
     come_back(&mut main, &eu).await;
     for site in [&main, &eu] {
         get(site, untouched).await.unwrap();
         get(site, recovered_again).await.unwrap();
-        get(site, deleted_there).await.unwrap_err();
-        get(site, deleted_here).await.unwrap_err();
+        get(site, deleted_in_main).await.unwrap_err();
+        get(site, deleted_in_eu).await.unwrap_err();
     }
 }
 
