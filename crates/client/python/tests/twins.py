@@ -6,12 +6,13 @@ from itertools import count
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
+from unittest import mock
 
 from sqlalchemy import JSON, Engine, create_engine, event, make_url, text
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
 
 from conclave import Client
-from conclave.sqlalchemy import _other_classes, encrypted
+from conclave.sqlalchemy import _other_classes, _rules, encrypted
 
 CANARY = "canary"
 """Is part of each text that a program puts into an encrypted column."""
@@ -32,7 +33,10 @@ class World:
         self._engines: list[Engine] = []
         base: Any = type("Base", (DeclarativeBase,), {})
         self.base = base
-        stack.callback(self._dispose)
+        stack.callback(base.registry.dispose)
+        # Otherwise an update would ask the database about the models of all earlier worlds.
+        for fields_by_table in (_other_classes._bound, _rules.FIELDS):
+            stack.enter_context(mock.patch.dict(fields_by_table, clear=True))
         self.engine = self.database()
         if client:
             client.create_key(self.data_key)
@@ -88,13 +92,6 @@ class World:
         """Where the canary is: in statements, and in the files of SQLite. PostgreSQL has only what it was sent."""
         files = [str(file) for file in self._folder.iterdir() if CANARY.encode() in file.read_bytes()]
         return [*files, *(statement for statement in self.sent if CANARY in statement)]
-
-    def _dispose(self) -> None:
-        """Otherwise an update would check the models of all earlier worlds."""
-        for fields in _other_classes._bound.values():
-            for field in [it for it in fields if it.mapper.registry is self.base.registry]:
-                del fields[field]
-        self.base.registry.dispose()
 
     def _note(self, _connection: object, _cursor: object, statement: str, parameters: Any, *_: object) -> None:
         self.sent.append(f"{statement} {_unwrapped(parameters)}")
