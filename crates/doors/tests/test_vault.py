@@ -4,16 +4,18 @@ import hashlib
 import json
 import os
 from base64 import b64decode, b64encode, urlsafe_b64decode
+from contextlib import suppress
 from pathlib import Path
 
 import hvac
 from cryptography.hazmat.primitives import hashes, keywrap
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, mldsa, padding, utils
 from cryptography.hazmat.primitives.serialization import load_pem_public_key
-from hvac.exceptions import Forbidden, InvalidPath, InvalidRequest
+from hvac.exceptions import Forbidden, InvalidPath, InvalidRequest, VaultDown
 
 import cluster
 from cluster import conclave
+from harness import until
 
 HASHES = {"sha2-224": hashes.SHA224(), "sha2-256": hashes.SHA256(), "sha2-384": hashes.SHA384(), "sha2-512": hashes.SHA512()}
 MESSAGE = b"attack at dawn"
@@ -108,7 +110,12 @@ class Keys(VaultCase):
         self.assertEqual(conclave("decrypt", "--in", self.directory / "message"), MESSAGE.decode())
 
     def test_a_wrapped_key_goes_to_one_key(self) -> None:
-        public = load_pem_public_key(self.client.read(f"{self.keyring}/wrapping_key")["data"]["public_key"].encode())
+        def wrapping_key():
+            """The first call makes an RSA key, which can outlast it on a busy machine."""
+            with suppress(VaultDown):
+                return self.client.read(f"{self.keyring}/wrapping_key")
+
+        public = load_pem_public_key(until(wrapping_key)["data"]["public_key"].encode())
         material, oaep = os.urandom(32), padding.OAEP(padding.MGF1(hashes.SHA256()), hashes.SHA256(), None)
         first, second = [
             b64(public.encrypt(it, oaep) + keywrap.aes_key_wrap_with_padding(it, material)) for it in map(os.urandom, [32, 32])
