@@ -35,6 +35,7 @@ class World:
         self.base = base
         stack.callback(base.registry.dispose)
         # Otherwise an update would ask the database about the models of all earlier worlds.
+        # This also hides the models of a world that is still open, so worlds must not overlap.
         for fields_by_table in (_other_classes._bound, _rules.FIELDS):
             stack.enter_context(mock.patch.dict(fields_by_table, clear=True))
         self.engine = self.database()
